@@ -28,7 +28,10 @@ pub fn check(bytes: &[u8]) {
     );
     for whole in [&file, edited.as_bytes()] {
         assert_eq!(read(whole).as_ref(), Some(&entries));
-        assert_eq!(cluster_of(whole), entries.first().and_then(|it| it.expires));
+        assert_eq!(
+            cluster_of(whole),
+            entries.first().and_then(|entry| entry.expires)
+        );
     }
     assert_eq!(read(&file.repeat(2)), None, "two backups in one file");
     // The last byte only ends the line.

@@ -154,7 +154,7 @@ impl Node {
 impl Run {
     /// Panics if an endpoint exceeds a limit, or if the two do not reach each other again.
     pub fn check(self) {
-        let [mut a, mut b] = [(1, 2), (2, 1)].map(|it| Node::new(NodeId(it.0), NodeId(it.1)));
+        let [mut a, mut b] = [(1, 2), (2, 1)].map(|ids| Node::new(NodeId(ids.0), NodeId(ids.1)));
         let mut now = Duration::ZERO;
         let ticks = |count| (0..count).flat_map(|_| [(true, Step::Send), (false, Step::Tick)]);
         let steps = ticks(5).chain(self.0.into_iter().take(MAX_STEPS));

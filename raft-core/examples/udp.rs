@@ -47,12 +47,13 @@ fn run() -> Result<(), Box<dyn Error>> {
 
     // The socket comes first, because its port also keeps a second process out of the directory.
     let own = address(id);
-    let mut socket = UdpSocket::bind(own).map_err(|it| format!("cannot listen on {own}: {it}"))?;
+    let mut socket =
+        UdpSocket::bind(own).map_err(|error| format!("cannot listen on {own}: {error}"))?;
     let (mut poll, mut ready) = (Poll::new()?, Events::with_capacity(1));
     let registry = poll.registry();
     registry.register(&mut socket, Token(0), Interest::READABLE)?;
     let dir = PathBuf::from(format!("udp-{}", own.port()));
-    let state = load(&dir).map_err(|it| format!("cannot use {}: {it}", dir.display()))?;
+    let state = load(&dir).map_err(|error| format!("cannot use {}: {error}", dir.display()))?;
     println!("node {id} starts in term {}", state.current_term);
 
     let (mut raft, mut actions) = Raft::restore(
@@ -121,7 +122,9 @@ fn run() -> Result<(), Box<dyn Error>> {
 
 /// The id of this node and the base port, if both are valid.
 fn arguments() -> Option<(NodeId, u16)> {
-    let mut numbers = std::env::args().skip(1).map(|it| it.parse::<u16>().ok());
+    let mut numbers = std::env::args()
+        .skip(1)
+        .map(|argument| argument.parse::<u16>().ok());
     let id = numbers.next()?.filter(|id| (1..=NODES).contains(id))?;
     let base = numbers.next().unwrap_or(Some(7440))?;
     base.checked_add(NODES).map(|_| (NodeId(id.into()), base))
@@ -136,7 +139,8 @@ fn load(dir: &Path) -> Result<HardState, Box<dyn Error>> {
             let remedy =
                 "This node may have voted, so stop all nodes and delete all their directories";
             let file = fs::read(dir.join("state"));
-            let file = file.map_err(|it| format!("its state is unreadable: {it}. {remedy}"))?;
+            let file =
+                file.map_err(|error| format!("its state is unreadable: {error}. {remedy}"))?;
             match file.split_last_chunk() {
                 Some((bytes @ [_, ..], sum)) if *sum == checksum(bytes) => {
                     postcard::from_bytes(bytes)?

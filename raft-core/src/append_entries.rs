@@ -217,7 +217,7 @@ fn write(
     let (entries, change) = (Entries { term, count }, request.change);
     let possible = |change| {
         log.members_at(equal, members)
-            .is_some_and(|it| it.check(change).is_ok())
+            .is_some_and(|membership| membership.check(change).is_ok())
     };
     if !change.is_none_or(possible) {
         return Err(DropReason::Impossible);

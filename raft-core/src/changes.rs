@@ -68,7 +68,12 @@ pub(crate) fn check_change(
     {
         return Err(ChangeRefusal::Behind);
     }
-    let alive = |slot| leader.answered.get(slot).is_some_and(|it| *it >= recent);
+    let alive = |slot| {
+        leader
+            .answered
+            .get(slot)
+            .is_some_and(|round| *round >= recent)
+    };
     let keeps_up =
         |members: &Membership| members.reached(|slot| leader.has_caught_up(Some(slot), recent));
     // Without a majority of live voters, the cluster could not even undo the change. If the new majority depended on a voter that still has

@@ -19,7 +19,11 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
         return;
     };
     let progress = &replication.progress;
-    let matched = |slot: usize| progress.get(slot).map_or(LogIndex(0), |it| it.matched);
+    let matched = |slot: usize| {
+        progress
+            .get(slot)
+            .map_or(LogIndex(0), |progress| progress.matched)
+    };
     let index = raft.state.membership.reached_above(log.commit, matched);
     // Only entries of the current term are committed by counting replicas (Figure 8). They start at `first`.
     if index < replication.first {
@@ -42,7 +46,7 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
         || actions
             .notices
             .as_ref()
-            .is_none_or(|it| !it.on_request && through == prev_log);
+            .is_none_or(|notices| !notices.on_request && through == prev_log);
     let notice = AppendEntries {
         prev_log,
         ..raft.append_entries()
@@ -61,7 +65,8 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
         };
         progress.knows_commit = false;
         let notices = actions.notices.as_ref();
-        let notifies = notifies_all || notices.is_some_and(|it| it.is_awaited(slot, through.index));
+        let notifies =
+            notifies_all || notices.is_some_and(|notices| notices.is_awaited(slot, through.index));
         if notifies && progress.was_sent(prev_log.index) {
             actions.send_entries(slot, to, notice);
         }

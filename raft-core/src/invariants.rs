@@ -115,7 +115,7 @@ impl State {
         let idle = (config.witness || self.paused) && !self.stands_in();
         ensure(!idle, Violation::CampaignsPaused)?;
         let has_unknown_voter =
-            (self.membership.slots()..Membership::MAX_MEMBERS).any(|i| granted.contains(i));
+            (self.membership.slots()..Membership::MAX_MEMBERS).any(|slot| granted.contains(slot));
         let own = self.membership.slot_of(config.id);
         let own = own.is_some_and(|slot| granted.contains(slot));
         ensure(
@@ -153,9 +153,12 @@ impl State {
             .filter(|slot| members.is_voter(*slot));
         // A leader that has run out of log indexes could not append its no-op entry.
         let own = own.and_then(|slot| progress.get(slot));
-        let counts_itself = own.is_some_and(|it| it.matched == last || replication.first > last);
-        let in_log = |it: &Progress| {
-            it.matched < it.next && it.next > log.base().index && it.next.previous() <= last
+        let counts_itself =
+            own.is_some_and(|progress| progress.matched == last || replication.first > last);
+        let in_log = |progress: &Progress| {
+            progress.matched < progress.next
+                && progress.next > log.base().index
+                && progress.next.previous() <= last
         };
         counts_itself && progress.len() == members.slots() && progress.iter().all(in_log)
     }

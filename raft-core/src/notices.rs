@@ -49,6 +49,6 @@ impl Notices {
     #[inline]
     pub(crate) fn is_awaited(&self, slot: usize, commit: LogIndex) -> bool {
         let follower = self.followers.get(slot);
-        follower.is_some_and(|it| it.sent_commit < it.awaited.min(commit))
+        follower.is_some_and(|follower| follower.sent_commit < follower.awaited.min(commit))
     }
 }

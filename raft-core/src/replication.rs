@@ -167,12 +167,12 @@ pub(crate) fn extend_proposal(
     let (progress, next) = (replication.progress.as_mut_slice(), log.last().index.next());
     let last = LogIndex(log.last().index.0.saturating_add(count.into()));
     let window = u64::from(raft.config.window);
-    let fits = |it: &Progress| it.next != next || last.0 - it.matched.0 <= window;
+    let fits = |progress: &Progress| progress.next != next || last.0 - progress.matched.0 <= window;
     if last.0 == u64::MAX || !progress.iter().all(fits) || !agrees() {
         return false;
     }
     log.extend_to(last);
-    for progress in progress.iter_mut().filter(|it| it.next == next) {
+    for progress in progress.iter_mut().filter(|progress| progress.next == next) {
         progress.next = last.next();
     }
     if let Some(own) = progress.get_mut(usize::from(leader.own)) {
@@ -250,7 +250,8 @@ fn replicate(raft: &mut Raft<impl Rng>, slot: usize, actions: &mut Actions) {
         return;
     };
     let replication = raft.state.role.replication_mut();
-    let Some(progress) = replication.and_then(|it| it.progress.get_mut(slot)) else {
+    let Some(progress) = replication.and_then(|replication| replication.progress.get_mut(slot))
+    else {
         return;
     };
     for _ in 0..MAX_MESSAGES_PER_STEP {
@@ -286,7 +287,7 @@ fn probe(raft: &mut Raft<impl Rng>, slot: usize, with_entries: bool, actions: &m
         return;
     };
     let replication = raft.state.role.replication_mut();
-    let Some(progress) = replication.and_then(|it| it.progress.get(slot)) else {
+    let Some(progress) = replication.and_then(|replication| replication.progress.get(slot)) else {
         return;
     };
     let Some(prev_log) = log.position(progress.next.previous()) else {
@@ -319,8 +320,8 @@ pub(crate) fn repair(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     }
     for slot in followers.slots() {
         let replication = raft.state.role.replication_mut();
-        let progress = replication.and_then(|it| it.progress.get(slot));
-        if progress.is_some_and(|it| it.matched < last || !it.knows_commit) {
+        let progress = replication.and_then(|replication| replication.progress.get(slot));
+        if progress.is_some_and(|progress| progress.matched < last || !progress.knows_commit) {
             probe(raft, slot, false, actions);
         }
     }

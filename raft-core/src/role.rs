@@ -175,7 +175,10 @@ impl Leader {
 
     /// Whether a leadership transfer is in progress, or is waiting for its target to catch up.
     pub(crate) fn is_transferring(&self) -> bool {
-        let pending = self.replication.as_ref().and_then(|it| it.pending_transfer);
+        let pending = self
+            .replication
+            .as_ref()
+            .and_then(|replication| replication.pending_transfer);
         self.transfer.is_some() || pending.is_some()
     }
 
@@ -188,8 +191,9 @@ impl Leader {
         };
         let [mark, _] = replication.marks;
         let progress = replication.progress.get(slot);
-        self.answered.get(slot).is_some_and(|it| *it >= since)
-            && progress.is_some_and(|it| it.has_intact_log() && it.matched >= mark)
+        self.answered.get(slot).is_some_and(|round| *round >= since)
+            && progress
+                .is_some_and(|progress| progress.has_intact_log() && progress.matched >= mark)
     }
 }
 

@@ -57,7 +57,8 @@ fn lags(raft: &mut Raft<impl Rng>, id: NodeId) -> bool {
         return false;
     };
     let progress = slot.and_then(|slot| replication.progress.get(slot));
-    progress.is_some_and(|it| !it.has_intact_log() || it.matched < log.last().index)
+    progress
+        .is_some_and(|progress| !progress.has_intact_log() || progress.matched < log.last().index)
 }
 
 /// Starts a pending transfer once its target has the whole log, or abandons it at its deadline.
@@ -86,12 +87,14 @@ fn hurry_if_target_is_silent(raft: &mut Raft<impl Rng>) {
         return;
     };
     let pending = leader.replication.as_mut();
-    let Some((transfer, until)) = pending.and_then(|it| it.pending_transfer.as_mut()) else {
+    let Some((transfer, until)) =
+        pending.and_then(|replication| replication.pending_transfer.as_mut())
+    else {
         return;
     };
     let slot = raft.state.membership.slot_of(transfer.to);
     let answered = slot.and_then(|slot| leader.answered.get(slot));
-    if answered.map_or(0, |it| it.0) + SILENT_TIMEOUTS * timeout < round {
+    if answered.map_or(0, |round| round.0) + SILENT_TIMEOUTS * timeout < round {
         *until = Round(until.0.min(round + timeout));
     }
 }
@@ -153,10 +156,12 @@ pub(crate) fn transfer_target(
                 Some((replication.progress.get(slot)?, leader.answered.get(slot)?))
             };
             let able = voters.filter(|id| {
-                known(*id).is_some_and(|(it, _)| it.can_campaign && it.has_intact_log())
+                known(*id)
+                    .is_some_and(|(progress, _)| progress.can_campaign && progress.has_intact_log())
             });
             // Break ties by the latest acknowledged round, because in an idle cluster a dead voter may also have the whole log.
-            let best = able.max_by_key(|id| known(*id).map(|(it, round)| (it.matched, round)));
+            let best =
+                able.max_by_key(|id| known(*id).map(|(progress, round)| (progress.matched, round)));
             best.ok_or(TransferRefusal::NobodyAnswered)
         }
     }

@@ -51,7 +51,10 @@ fn has_heading(page: &str, anchor: &str) -> bool {
     let mut headings = lines.filter(|line| line.starts_with('#'));
     headings.any(|heading| {
         let text = heading.trim_start_matches('#').trim().to_lowercase();
-        let text = text.replace(|it: char| !it.is_alphanumeric() && !" -_".contains(it), "");
+        let text = text.replace(
+            |character: char| !character.is_alphanumeric() && !" -_".contains(character),
+            "",
+        );
         text.replace(' ', "-") == anchor
     })
 }

@@ -66,7 +66,7 @@ impl Cluster {
     fn try_start(&mut self, id: u16) -> Result<u64, String> {
         let mut command = Command::new(std::env::current_exe().unwrap());
         // The harness takes the example's arguments for filters that match no test.
-        command.args([id, self.ports.base()].map(|it| it.to_string()));
+        command.args([id, self.ports.base()].map(|number| number.to_string()));
         command.args(["--exact", "udp::node", "--ignored", "--nocapture", "-q"]);
         command.env(RUN_EXAMPLE, "");
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -150,7 +150,8 @@ impl Cluster {
     fn agreement(&self) -> Option<(u64, u16)> {
         let mut views = self.running.keys().map(|id| self.views.get(id));
         let view = views.next()??;
-        (views.all(|it| it == Some(view)) && self.running.contains_key(&view.1)).then_some(*view)
+        (views.all(|other| other == Some(view)) && self.running.contains_key(&view.1))
+            .then_some(*view)
     }
 }
 
@@ -191,7 +192,13 @@ fn a_leader_without_a_majority_says_that_it_steps_down() {
     let (_, leader) = cluster.wait_for(Cluster::agreement);
     cluster.kill(3 - leader);
     // If it was replaced just before the kill, it follows a dead node instead.
-    cluster.wait_for(|it| (it.views.get(&leader).is_none_or(|it| it.1 != leader)).then_some(()));
+    cluster.wait_for(|cluster| {
+        (cluster
+            .views
+            .get(&leader)
+            .is_none_or(|view| view.1 != leader))
+        .then_some(())
+    });
 }
 
 #[test]
@@ -217,7 +224,10 @@ fn bad_datagrams_are_dropped() {
     for bytes in [&[][..], &[0xff; 2000], &too_long, &heartbeat(7)] {
         peer.send_to(bytes, cluster.address(1)).unwrap();
     }
-    assert_eq!(cluster.wait_for(|it| it.views.get(&1).copied()), (7, 2));
+    assert_eq!(
+        cluster.wait_for(|cluster| cluster.views.get(&1).copied()),
+        (7, 2)
+    );
 }
 
 #[test]

@@ -225,7 +225,7 @@ fn measure_futures(member: &Replicated<Register>, futures: usize) {
         };
         while Pin::new(&mut oldest)
             .poll(&mut context)
-            .map(|it| it.expect("a result"))
+            .map(|outcome| outcome.expect("a result"))
             .is_pending()
         {
             std::thread::park();

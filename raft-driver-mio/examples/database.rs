@@ -113,7 +113,7 @@ impl Database for Visits {
             let records = self.database.begin_read()?.open_table(RECORDS)?;
             let records = records
                 .iter()?
-                .map(|it| it.map(|(key, it)| (key.value(), it.value().to_vec())));
+                .map(|result| result.map(|(key, record)| (key.value(), record.value().to_vec())));
             Ok(records.collect::<Result<_, _>>()?)
         })
     }

@@ -73,7 +73,7 @@ pub(crate) fn check_loopback(address: &PeerAddress) -> Result<(), SettingsError>
         PeerAddress::Address(address) => address.ip().to_canonical().is_loopback(),
         PeerAddress::Name { host, .. } => {
             let domain = host.trim_end_matches('.').rsplit('.').next();
-            domain.is_some_and(|it| it.eq_ignore_ascii_case("localhost"))
+            domain.is_some_and(|domain| domain.eq_ignore_ascii_case("localhost"))
         }
         _ => false,
     };

@@ -76,7 +76,10 @@ fn explain(status: &Status, slow_call: Option<String>) -> String {
     } else if !status.is_ready() {
         "this node is catching up with the leader: try again, or use another one".to_owned()
     } else if !status.conditions.is_empty() {
-        let sentences = status.conditions.iter().map(|it| format!("this node {it}"));
+        let sentences = status
+            .conditions
+            .iter()
+            .map(|condition| format!("this node {condition}"));
         Vec::from_iter(sentences).join("; ")
     } else {
         "this node knows of no problem now: its log shows earlier ones".to_owned()
@@ -97,26 +100,29 @@ mod tests {
         }
         type Problem = fn(&mut Status);
         let problems: [(Problem, &str); 11] = [
-            (|it| it.leader = Some(NodeId(1)), "no problem"),
+            (|status| status.leader = Some(NodeId(1)), "no problem"),
             (
-                |it| it.conditions = [Condition::SnapshotFailed].into(),
+                |status| status.conditions = [Condition::SnapshotFailed].into(),
                 "cannot write a snapshot",
             ),
-            (|it| log(it).term_committed = false, "catching up"),
+            (|status| log(status).term_committed = false, "catching up"),
             (
-                |it| it.conditions = [Condition::WrongState].into(),
+                |status| status.conditions = [Condition::WrongState].into(),
                 "upgrade the next member",
             ),
-            (|it| it.leader = None, Cause::NoLeader.remedy()),
+            (|status| status.leader = None, Cause::NoLeader.remedy()),
             (
-                |it| log(it).cannot_commit = Some(Cause::DiskFull),
+                |status| log(status).cannot_commit = Some(Cause::DiskFull),
                 Cause::DiskFull.remedy(),
             ),
-            (|it| log(it).waits_for = Some("node 3".into()), "node 3"),
-            (|it| log(it).removed = true, "removed"),
-            (|it| log(it).stopping = true, "is stopping"),
-            (|it| it.is_stale = true, "has not run"),
-            (|it| it.stopped = true, "told to stop"),
+            (
+                |status| log(status).waits_for = Some("node 3".into()),
+                "node 3",
+            ),
+            (|status| log(status).removed = true, "removed"),
+            (|status| log(status).stopping = true, "is stopping"),
+            (|status| status.is_stale = true, "has not run"),
+            (|status| status.stopped = true, "told to stop"),
         ];
         let mut status = Status::default();
         for (add, expected) in problems {

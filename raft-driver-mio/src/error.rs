@@ -182,7 +182,9 @@ impl From<OpenError> for StartError {
             OpenError::Restore(error) => StartError::Restore(error),
             OpenError::State(error) => StartError::State(error),
             OpenError::DataLoss(loss) => StartError::DataLoss(loss),
-            OpenError::Conflict(it) => StartError::Settings(SettingsError::Conflict(it)),
+            OpenError::Conflict(conflict) => {
+                StartError::Settings(SettingsError::Conflict(conflict))
+            }
             other => StartError::Settings(other.to_string().into()),
         }
     }
@@ -205,7 +207,7 @@ impl From<Failure> for NodeError {
 
 fn bind_remedy(address: &SocketAddr) -> &'static str {
     match address {
-        SocketAddr::V6(it) if it.ip().is_unicast_link_local() && it.scope_id() == 0 => {
+        SocketAddr::V6(v6) if v6.ip().is_unicast_link_local() && v6.scope_id() == 0 => {
             "a link-local address needs its interface, as in [fe80::1%eth0]:7400"
         }
         _ => "use an address of this host and a free port",
@@ -219,7 +221,7 @@ mod tests {
     #[test]
     fn only_a_link_local_address_without_an_interface_is_told_to_name_one() {
         let names_interface =
-            |it: &str| bind_remedy(&it.parse().expect("an address")).contains("interface");
+            |text: &str| bind_remedy(&text.parse().expect("an address")).contains("interface");
         assert_eq!(
             ["[fe80::1]:1", "[fe80::1%2]:1", "[::1]:1"].map(names_interface),
             [true, false, false]

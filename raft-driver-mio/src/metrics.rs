@@ -145,7 +145,9 @@ fn render_conditions(text: &mut MetricsWriter, present: &Value) {
     let values = [json!(0), json!(1)];
     let sample = |condition| {
         let name = json!(condition);
-        let holds = present.as_array().is_some_and(|it| it.contains(&name));
+        let holds = present
+            .as_array()
+            .is_some_and(|names| names.contains(&name));
         (format!(",condition={name}"), &values[usize::from(holds)])
     };
     let samples = Vec::from_iter(Condition::ALL.iter().map(sample));

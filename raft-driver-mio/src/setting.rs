@@ -66,7 +66,7 @@ macro_rules! settings {
 }
 
 settings! {
-    Cluster "cluster" "RAFT_CLUSTER" "Settings::cluster" cluster: Option<String> = one(|it| Ok(it.trim().to_owned()));
+    Cluster "cluster" "RAFT_CLUSTER" "Settings::cluster" cluster: Option<String> = one(|text| Ok(text.trim().to_owned()));
     Id "id" "RAFT_ID" "Settings::id" id: Option<u64> = one(parse_id);
     Listen "listen" "RAFT_LISTEN" "Settings::listen" listen: Option<Listen> = one(address::listen);
     Tcp "tcp" "RAFT_TCP" "Settings::tcp" tcp: bool = flag;

@@ -168,7 +168,7 @@ impl Shared {
     }
 
     pub(crate) fn cluster_id(&self) -> Option<u64> {
-        Some(self.cluster_id.load(Ordering::SeqCst)).filter(|it| *it != 0)
+        Some(self.cluster_id.load(Ordering::SeqCst)).filter(|id| *id != 0)
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
@@ -250,11 +250,11 @@ impl Shared {
 
     pub(crate) fn health(&self) -> DriverHealth {
         let watched = lock(&self.watched);
-        let check = watched.program_health.as_ref().map(|it| it.state);
+        let check = watched.program_health.as_ref().map(|health| health.state);
         let program = watched
             .program
             .as_ref()
-            .map(|(_, it)| match (it.pid, check) {
+            .map(|(_, program)| match (program.pid, check) {
                 (None, _) => ProgramState::Idle,
                 (Some(_), None | Some(HealthState::Healthy)) => ProgramState::Working,
                 (Some(_), Some(_)) => ProgramState::Starting,

@@ -341,8 +341,11 @@ pub struct PeerStatus {
 impl From<&Status> for PeerReport {
     fn from(status: &Status) -> PeerReport {
         // A node that has just resumed responds before it has noticed that it cannot kill its program, and a restore must not trust it.
-        let has_overdue_program =
-            !status.active && status.program.as_ref().is_some_and(|it| it.pid.is_some());
+        let has_overdue_program = !status.active
+            && status
+                .program
+                .as_ref()
+                .is_some_and(|program| program.pid.is_some());
         PeerReport {
             role: status.role,
             term: status.term,

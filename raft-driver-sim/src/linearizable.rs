@@ -188,7 +188,9 @@ mod tests {
 
     /// Tries all orders, one operation after another.
     fn can_explain(value: u64, left: &[Access]) -> bool {
-        let responses = left.iter().filter_map(|it| Some(it.answer?.1));
+        let responses = left
+            .iter()
+            .filter_map(|operation| Some(operation.answer?.1));
         let Some(due) = responses.min() else {
             return true;
         };

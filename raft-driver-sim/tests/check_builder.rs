@@ -61,13 +61,13 @@ enum Command {
 impl<const VERSION: u32> Hall<VERSION> {
     fn skip_expiries(&mut self, bug: Bug, due: &mut Vec<u64>, at: &At) {
         match bug {
-            Bug::NeverExpiresOddSeats => due.retain(|it| self.holds[it].0.is_multiple_of(2)),
+            Bug::NeverExpiresOddSeats => due.retain(|seat| self.holds[seat].0.is_multiple_of(2)),
             Bug::StoresTimeAndNeverExpires => {
                 self.last_expired = at.time.as_nanos() as u64;
                 due.clear();
             }
             Bug::ExpiresLateAndSingly => {
-                due.retain(|it| self.holds[it].1.as_secs() < at.time.as_secs());
+                due.retain(|seat| self.holds[seat].1.as_secs() < at.time.as_secs());
                 due.truncate(at.seed as usize % 2);
             }
             _ => {}
@@ -115,16 +115,16 @@ impl<const VERSION: u32> StateMachine for Hall<VERSION> {
                 let (seat, end) = self.holds.remove(&token)?;
                 if end < at.time || end == at.time && bug != Bug::OtherDeadline {
                     self.taken
-                        .retain(|it| *it != seat || bug == Bug::LateConfirmKeepsSeat);
+                        .retain(|taken| *taken != seat || bug == Bug::LateConfirmKeepsSeat);
                     return None;
                 }
                 self.bookings.insert(token, seat);
                 self.revenue += 1 + u64::from(bug == Bug::OtherFee);
-                self.listed.iter_mut().for_each(|it| it.push(seat));
+                self.listed.iter_mut().for_each(|list| list.push(seat));
             }
             Command::Expire => {
-                let due = self.holds.iter().filter(|it| it.1.1 <= at.time);
-                let mut due: Vec<_> = due.map(|it| *it.0).collect();
+                let due = self.holds.iter().filter(|hold| hold.1.1 <= at.time);
+                let mut due: Vec<_> = due.map(|hold| *hold.0).collect();
                 assert!(
                     bug != Bug::PanicsAtRepeatedAlarm || !due.is_empty(),
                     "nothing is due"
@@ -136,7 +136,7 @@ impl<const VERSION: u32> StateMachine for Hall<VERSION> {
                 for token in due {
                     self.last_expired = self.holds.remove(&token)?.0;
                     self.taken
-                        .retain(|it| *it != self.last_expired || bug == Bug::ExpiryKeepsSeat);
+                        .retain(|taken| *taken != self.last_expired || bug == Bug::ExpiryKeepsSeat);
                 }
             }
         }
@@ -144,7 +144,10 @@ impl<const VERSION: u32> StateMachine for Hall<VERSION> {
     }
 
     fn alarm(&self) -> Option<(Duration, Command)> {
-        Some((self.holds.values().map(|it| it.1).min()?, Command::Expire))
+        Some((
+            self.holds.values().map(|hold| hold.1).min()?,
+            Command::Expire,
+        ))
     }
 }
 
@@ -162,13 +165,13 @@ fn hall<const VERSION: u32>(bug: Bug) -> Check<'static, Hall<VERSION>> {
         },
         command,
     )
-    .invariant("seats", |it| {
-        it.taken.len() == it.holds.len() + it.bookings.len()
+    .invariant("seats", |hall| {
+        hall.taken.len() == hall.holds.len() + hall.bookings.len()
     })
-    .invariant("revenue", |it| it.revenue == it.bookings.len() as u64)
-    .invariant("limit", |it| it.holds.len() <= MOST_HOLDS)
-    .invariant("list", |it| {
-        VERSION == 1 || it.listed.as_ref().unwrap().len() == it.bookings.len()
+    .invariant("revenue", |hall| hall.revenue == hall.bookings.len() as u64)
+    .invariant("limit", |hall| hall.holds.len() <= MOST_HOLDS)
+    .invariant("list", |hall| {
+        VERSION == 1 || hall.listed.as_ref().unwrap().len() == hall.bookings.len()
     })
 }
 
@@ -226,7 +229,7 @@ fn a_divergence_is_found_after_a_snapshot_and_behind_a_long_timer_in_ci() {
 
 #[test]
 fn the_systematic_search_checks_invariants() {
-    let check = hall::<1>(Bug::None).invariant("unused", |it| it.holds.is_empty());
+    let check = hall::<1>(Bug::None).invariant("unused", |hall| hall.holds.is_empty());
     assert_names(check.run_every_fault(), &["\"unused\"", "Hold", "plan"]);
 }
 

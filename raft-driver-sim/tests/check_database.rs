@@ -107,7 +107,7 @@ impl Database for Stock {
 
     fn commit(&mut self, changes: &BTreeMap<u64, Option<Vec<u8>>>) -> io::Result<()> {
         // Outside a cluster, a record has at most three bytes.
-        self.is_in_cluster |= changes.values().flatten().any(|it| it.len() > 3);
+        self.is_in_cluster |= changes.values().flatten().any(|record| record.len() > 3);
         let (rows, progress) = &mut *self.place.0.borrow_mut();
         let is_empty = self.writes.is_empty() && self.deletions.is_empty();
         match self.mistake {
@@ -214,7 +214,7 @@ fn check(mistake: Option<Mistake>, seeds: Range<u64>) -> Result<Rc<Counts>, Chec
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_correct_database_passes_although_running_members_import_and_roll_back_in_ci() {
-    let seeds = std::env::var("DATABASE_SEEDS").map_or(3, |it| it.parse().unwrap());
+    let seeds = std::env::var("DATABASE_SEEDS").map_or(3, |count| count.parse().unwrap());
     let counts = check(None, 0..seeds).unwrap();
     assert!(u64::from(counts.imports.get()) >= seeds);
     assert!(u64::from(counts.rollbacks.get()) >= seeds);
@@ -247,8 +247,12 @@ fn each_mistake_is_named() {
         (Mistake::ImportClearsFirst, "cannot read its export"),
     ];
     let wrong = named.into_iter().filter_map(|(mistake, rule)| {
-        let found = check(Some(mistake), 0..1).err().map(|it| it.explanation);
-        let is_named = found.as_ref().is_some_and(|it| it.contains(rule));
+        let found = check(Some(mistake), 0..1)
+            .err()
+            .map(|failure| failure.explanation);
+        let is_named = found
+            .as_ref()
+            .is_some_and(|explanation| explanation.contains(rule));
         (!is_named).then_some((mistake, found))
     });
     assert_eq!(wrong.collect::<Vec<_>>(), []);

@@ -17,7 +17,7 @@ const SEEDS: std::ops::Range<u64> = 0..2;
 #[track_caller]
 pub(crate) fn assert_names(result: Result<impl std::fmt::Debug, CheckFailure>, parts: &[&str]) {
     let text = result.expect_err("the mistake is missed").to_string();
-    assert!(parts.iter().all(|it| text.contains(it)), "{text}");
+    assert!(parts.iter().all(|part| text.contains(part)), "{text}");
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -338,13 +338,13 @@ impl<const VERSION: u32> Database for Tables<VERSION> {
         progress.extend(
             changes
                 .iter()
-                .filter_map(|(key, it)| Some((*key, it.clone()?))),
+                .filter_map(|(key, record)| Some((*key, record.clone()?))),
         );
         Ok(())
     }
 
     fn holds_data(&self) -> io::Result<Option<bool>> {
-        Ok(Some(self.tables.values().any(|it| *it != 0)))
+        Ok(Some(self.tables.values().any(|value| *value != 0)))
     }
 
     fn rollback(&mut self) -> io::Result<()> {
@@ -487,7 +487,9 @@ where
         + 'static,
 {
     MISTAKE.set(mistake);
-    let (old, amount) = (Sum::<FROM>::default(), |it: &mut Random| it.below(9));
+    let (old, amount) = (Sum::<FROM>::default(), |random: &mut Random| {
+        random.below(9)
+    });
     check_upgrade(old, amount, New::default(), amount, seed..seed + 1)
 }
 

@@ -78,7 +78,13 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned> StateMachine for Greatest<T>
 #[test]
 fn a_changed_order_is_among_the_causes_of_another_effect() {
     let (old, new) = (Greatest::default(), Greatest::default());
-    let result = check_upgrade(old, |it| it.below(9), new, |it| Reverse(it.below(9)), 0..1);
+    let result = check_upgrade(
+        old,
+        |random| random.below(9),
+        new,
+        |random| Reverse(random.below(9)),
+        0..1,
+    );
     assert_names(result, &["another effect", "`Ord`, `Eq` or `Default`"]);
 }
 

@@ -385,7 +385,7 @@ fn a_property_that_holds_sees_every_kind_of_message_and_changes_no_count() {
             line(bounds, &search(bounds, options))
         );
         let mut messages = Vec::from_iter(messages.into_inner().unwrap());
-        messages.dedup_by_key(|it| it.kind());
+        messages.dedup_by_key(|message| message.kind());
         assert_eq!(messages.len(), kinds, "{messages:?}");
     }
 }
@@ -396,16 +396,21 @@ fn a_violated_property_gives_a_shortest_counterexample_that_ends_with_its_step()
     let cases: [(Bounds, Violates, usize); 4] = [
         (
             Bounds::plain(3, 1),
-            |it| it.after.role().kind() == RoleKind::Leader,
+            |transition| transition.after.role().kind() == RoleKind::Leader,
             3,
         ),
-        (Bounds::plain(2, 1), |it| it.before == it.after, 2),
+        (
+            Bounds::plain(2, 1),
+            |transition| transition.before == transition.after,
+            2,
+        ),
         (
             Bounds::plain(3, 2),
-            |it| {
-                it.cluster
+            |transition| {
+                transition
+                    .cluster
                     .iter()
-                    .filter(|it| it.role().kind() == RoleKind::Leader)
+                    .filter(|state| state.role().kind() == RoleKind::Leader)
                     .count()
                     > 1
             },
@@ -413,7 +418,12 @@ fn a_violated_property_gives_a_shortest_counterexample_that_ends_with_its_step()
         ),
         (
             with_one_command(),
-            |it| it.cluster.iter().all(|it| it.commit() == LogIndex(2)),
+            |transition| {
+                transition
+                    .cluster
+                    .iter()
+                    .all(|state| state.commit() == LogIndex(2))
+            },
             7,
         ),
     ];
@@ -425,7 +435,8 @@ fn a_violated_property_gives_a_shortest_counterexample_that_ends_with_its_step()
         let trace = report.unwrap().violation.unwrap();
         assert_eq!(trace.replay().unwrap().lines.len(), steps, "{bounds}");
         let mut records = trace.record().unwrap().records.into_iter().rev();
-        let last = records.find_map(|it| Some(format!("{} {:?}", it.node, it.state?.hard_state())));
+        let last = records
+            .find_map(|record| Some(format!("{} {:?}", record.node, record.state?.hard_state())));
         assert_eq!(last.as_deref(), Some(trace.violation()));
     }
 }
@@ -443,7 +454,7 @@ fn without_symmetry_a_property_may_name_a_node() {
                 false => Ok(()),
             }
         });
-        assert_eq!(report.unwrap().violation.map(|it| it.len()), Some(3));
+        assert_eq!(report.unwrap().violation.map(|trace| trace.len()), Some(3));
     }
 }
 

@@ -79,7 +79,7 @@ fn logs_survive_crashes_loss_and_slow_disks() {
         world.run_for(5 * SECOND).unwrap();
         let applied = applied(&world);
         assert!(
-            applied[0] > 200 && applied.iter().all(|it| *it == applied[0]),
+            applied[0] > 200 && applied.iter().all(|count| *count == applied[0]),
             "{applied:?}"
         );
     }

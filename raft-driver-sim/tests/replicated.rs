@@ -69,7 +69,10 @@ impl Storage for OnDisk {
     /// Like a read transaction on another connection, it sees only what was saved.
     fn image(&self) -> io::Result<WriteImage> {
         let saved = &self.file.borrow().0;
-        let bytes: Vec<u8> = saved.iter().flat_map(|it| it.to_le_bytes()).collect();
+        let bytes: Vec<u8> = saved
+            .iter()
+            .flat_map(|number| number.to_le_bytes())
+            .collect();
         Ok(Box::new(move |to| to.write_all(&bytes)))
     }
 
@@ -108,7 +111,7 @@ fn a_state_machine_on_disk_has_invariants_and_upgrades_too() {
     let check = Check::on_disk(OnDisk::open, |_, state| state.list.len() as u64).seeds(0..1);
     assert!(check.run_upgrade_from(&check).unwrap().changes("command") > 100);
     let failure = check
-        .invariant("short", |it| it.list.len() < 3)
+        .invariant("short", |state| state.list.len() < 3)
         .run()
         .unwrap_err();
     assert_eq!(

@@ -41,7 +41,7 @@ fn a_snapshot_transfer_survives_every_fault_in_ci() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn the_other_scenarios_survive_every_fault_at_some_points_in_ci() {
-    for search in Search::all().filter(|it| !EXHAUSTED.contains(&it.scenario())) {
+    for search in Search::all().filter(|search| !EXHAUSTED.contains(&search.scenario())) {
         let coverage = search.stride(STRIDE).run().unwrap();
         assert!(coverage.runs > 10, "{coverage:?}");
     }
@@ -65,7 +65,7 @@ fn two_faults_are_tried_in_every_combination_in_ci() {
 #[test]
 fn the_documentation_lists_every_scenario() {
     let document = include_str!("../../raft-core/docs/internals/explorer.md");
-    for name in Search::all().map(|it| it.scenario()) {
+    for name in Search::all().map(|search| search.scenario()) {
         assert!(document.contains(&format!("| `{name}` |")), "{name}");
     }
 }

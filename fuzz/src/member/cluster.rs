@@ -212,7 +212,7 @@ impl Cluster {
 
     fn knows(&self, node: usize, peer: NodeId) -> bool {
         let process = self.nodes[node].process.as_ref();
-        process.is_some_and(|it| it.peers.contains(&peer))
+        process.is_some_and(|process| process.peers.contains(&peer))
     }
 
     fn send(&mut self, from: usize, to: NodeId, payload: Payload) {
@@ -236,7 +236,7 @@ impl Cluster {
     pub(super) fn can_deliver(&self, transit: &Transit) -> bool {
         let receiver = self.nodes[transit.to].process.as_ref();
         !self.network.is_cut(transit)
-            && receiver.is_none_or(|it| it.member.member().takes(transit.channel()))
+            && receiver.is_none_or(|process| process.member.member().takes(transit.channel()))
     }
 
     /// Delivers the packet at this position of the network.
@@ -247,7 +247,8 @@ impl Cluster {
         match payload {
             _ if !self.knows(to, sender) => {
                 self.handle(to, link(sender, LinkEvent::Called(Some(address(sender)))));
-                if matches!(payload, Payload::Packet(it) if it.channel() != Channel::Datagram) {
+                if matches!(payload, Payload::Packet(packet) if packet.channel() != Channel::Datagram)
+                {
                     self.disconnect(from, to);
                 }
             }
@@ -267,7 +268,7 @@ impl Cluster {
             return false;
         };
         let position = process.jobs.iter().position(|job| is_due(job.lane()));
-        let Some(job) = position.and_then(|it| process.jobs.remove(it)) else {
+        let Some(job) = position.and_then(|index| process.jobs.remove(index)) else {
             return false;
         };
         let lane = job.lane();
@@ -301,13 +302,19 @@ impl Cluster {
             return false;
         }
         for node in 0..NODES {
-            let stalled = self.nodes[node].process.as_ref().and_then(|it| it.stalled);
+            let stalled = self.nodes[node]
+                .process
+                .as_ref()
+                .and_then(|process| process.stalled);
             if self.finish_job(node, |lane| Some(lane) != stalled) {
                 return true;
             }
         }
         let in_flight = &self.network.in_flight;
-        match in_flight.iter().position(|it| self.can_deliver(it)) {
+        match in_flight
+            .iter()
+            .position(|transit| self.can_deliver(transit))
+        {
             Some(position) => self.deliver(position),
             None => return self.fire_timer(until),
         }

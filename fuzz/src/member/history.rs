@@ -94,13 +94,13 @@ impl History {
 
     pub(super) fn sent(&mut self, disk: u64, to: NodeId, message: &Message) {
         match message {
-            Message::RequestVoteResponse(it) if it.vote_granted => {
-                self.voted(disk, it.term, Some(to));
+            Message::RequestVoteResponse(response) if response.vote_granted => {
+                self.voted(disk, response.term, Some(to));
             }
-            Message::AppendEntriesResponse(it) => {
-                if let AppendResult::Matched { through } = it.result {
+            Message::AppendEntriesResponse(response) => {
+                if let AppendResult::Matched { through } = response.result {
                     let known = self.matched.entry(disk).or_default();
-                    *known = (it.term, through).max(*known);
+                    *known = (response.term, through).max(*known);
                 }
             }
             _ => {}

@@ -73,19 +73,20 @@ impl Network {
     /// The position of the packet that a byte selects. For an ordered channel, that is the channel's first packet.
     pub(super) fn select(&self, choice: u8) -> Option<usize> {
         let position = usize::from(choice).checked_rem(self.in_flight.len())?;
-        let route = |it: &Transit| (it.from, it.to, it.channel());
+        let route = |transit: &Transit| (transit.from, transit.to, transit.channel());
         match &self.in_flight[position] {
             chosen if chosen.is_datagram() => Some(position),
             chosen => self
                 .in_flight
                 .iter()
-                .position(|it| route(it) == route(chosen)),
+                .position(|transit| route(transit) == route(chosen)),
         }
     }
 
     /// Drops what the connection between two nodes carries.
     pub(super) fn disconnect(&mut self, a: usize, b: usize) {
-        self.in_flight
-            .retain(|it| it.is_datagram() || ![(a, b), (b, a)].contains(&(it.from, it.to)));
+        self.in_flight.retain(|transit| {
+            transit.is_datagram() || ![(a, b), (b, a)].contains(&(transit.from, transit.to))
+        });
     }
 }

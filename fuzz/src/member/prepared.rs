@@ -136,5 +136,5 @@ fn write_files(disk: &SimDir, files: &Files) {
         file.sync().unwrap();
         folders.insert(name.rsplit_once('/').map_or("", |(folder, _)| folder));
     }
-    folders.iter().for_each(|it| disk.sync(it).unwrap());
+    folders.iter().for_each(|folder| disk.sync(folder).unwrap());
 }

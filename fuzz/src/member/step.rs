@@ -92,15 +92,15 @@ impl Step {
                 let until = cluster.now + time;
                 while cluster.fire_timer(until) {}
             }
-            (Step::Deliver, Some((position, it))) if cluster.can_deliver(it) => {
+            (Step::Deliver, Some((position, transit))) if cluster.can_deliver(transit) => {
                 cluster.deliver(position);
             }
-            (Step::Drop, Some((position, it))) if it.is_datagram() => {
+            (Step::Drop, Some((position, transit))) if transit.is_datagram() => {
                 cluster.network.in_flight.remove(position);
             }
-            (Step::Drop, Some((_, it))) => cluster.disconnect(it.from, it.to),
-            (Step::Duplicate, Some((_, it))) if it.is_datagram() => {
-                cluster.network.send(it.clone());
+            (Step::Drop, Some((_, transit))) => cluster.disconnect(transit.from, transit.to),
+            (Step::Duplicate, Some((_, transit))) if transit.is_datagram() => {
+                cluster.network.send(transit.clone());
             }
             (Step::Deliver | Step::Drop | Step::Duplicate, _) => {}
             (Step::Partition, _) => cluster.network.partition = argument,
@@ -114,7 +114,7 @@ impl Step {
         let machine = &mut cluster.nodes[node];
         match (self, &mut machine.process) {
             (Step::FinishJob, _) => {
-                cluster.finish_job(node, |it| lane.is_none_or(|lane| lane == it));
+                cluster.finish_job(node, |own| lane.is_none_or(|lane| lane == own));
             }
             (Step::Write, _) => cluster.write(node, 16 * usize::from(detail)),
             (Step::Read, Some(process)) => {

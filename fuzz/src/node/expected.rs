@@ -132,16 +132,24 @@ impl Expected {
         let Some((to, mut rest)) = request_of(action) else {
             return self.actions.iter().position(|(next, _)| next == action);
         };
-        let header =
-            |it: &AppendEntries| (it.term, it.round, it.lease, it.leader_commit, it.compacted);
+        let header = |append: &AppendEntries| {
+            (
+                append.term,
+                append.round,
+                append.lease,
+                append.leader_commit,
+                append.compacted,
+            )
+        };
         loop {
             let mut parts = self
                 .actions
                 .iter()
-                .map(|(it, _)| request_of(it))
+                .map(|(action, _)| request_of(action))
                 .enumerate();
-            let (place, (_, part)) =
-                parts.find_map(|(place, it)| Some((place, it.filter(|it| it.0 == to)?)))?;
+            let (place, (_, part)) = parts.find_map(|(place, request)| {
+                Some((place, request.filter(|request| request.0 == to)?))
+            })?;
             let fits = part.prev_log == rest.prev_log;
             if part.entries.count > 0 {
                 assert!(fits, "{part:?} is left out");
@@ -167,13 +175,15 @@ impl Expected {
         let earlier = || self.actions.range(..place).map(|(action, _)| action);
         let passes = |kind: fn(&Action) -> bool| earlier().any(kind);
         assert!(
-            !passes(|it| !it.rests_on_log()),
+            !passes(|action| !action.rests_on_log()),
             "{action:?} passes a control action"
         );
-        let installs = |it: &Action| matches!(it, Action::Log(LogAction::InstallSnapshot { .. }));
-        let appends = |it: &Action| matches!(it, Action::Log(LogAction::Append(_)));
+        let installs =
+            |action: &Action| matches!(action, Action::Log(LogAction::InstallSnapshot { .. }));
+        let appends = |action: &Action| matches!(action, Action::Log(LogAction::Append(_)));
         // A leader's message may have become a part of a later one.
-        let obstacles = || earlier().filter(|it| it.rests_on_log() && request_of(it).is_none());
+        let obstacles =
+            || earlier().filter(|action| action.rests_on_log() && request_of(action).is_none());
         let (_, writes) = self.actions[place];
         let its_turn = self.writes.synced >= writes && obstacles().next().is_none();
         let allowed = match action {
@@ -189,7 +199,7 @@ impl Expected {
             }
             // The caller checks that the entries are on the disk.
             Action::Log(LogAction::Commit { through }) => {
-                obstacles().all(|it| acknowledged_by(it) > Some(through.index))
+                obstacles().all(|action| acknowledged_by(action) > Some(through.index))
             }
             _ => its_turn,
         };
@@ -226,8 +236,9 @@ impl Expected {
     pub(super) fn check_wait(&self) {
         let syncing = self.writes.syncing > self.writes.synced;
         // The node leaves out commit notices and repeated probes.
-        let is_empty =
-            |action: &Action| request_of(action).is_some_and(|(_, it)| it.entries.count == 0);
+        let is_empty = |action: &Action| {
+            request_of(action).is_some_and(|(_, append)| append.entries.count == 0)
+        };
         let waits =
             |(action, _): &(Action, u64)| (syncing && action.rests_on_log()) || is_empty(action);
         let next = self.actions.iter().find(|action| !waits(action));

@@ -64,7 +64,10 @@ impl FromStr for PeerAddress {
             let (host, port) = text.rsplit_once(':')?;
             let port = port.parse().ok().filter(|port| *port != 0)?;
             let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
-            if let Some(scoped) = host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+            if let Some(scoped) = host
+                .strip_prefix('[')
+                .and_then(|rest| rest.strip_suffix(']'))
+            {
                 let (ip, interface) = scoped.split_once('%')?;
                 let is_valid = ip.parse::<Ipv6Addr>().ok()?.is_unicast_link_local()
                     && (1..=MAX_INTERFACE_NAME).contains(&interface.len())
@@ -72,7 +75,9 @@ impl FromStr for PeerAddress {
                 return is_valid.then(|| (scoped.to_owned(), port));
             }
             // A name that consists of digits and dots is a mistyped address.
-            let has_letter = host.chars().any(|c| c.is_ascii_alphabetic());
+            let has_letter = host
+                .chars()
+                .any(|character| character.is_ascii_alphabetic());
             let is_name = has_letter && host.len() <= 253 && host.chars().all(is_plain);
             is_name.then(|| (host.to_owned(), port))
         };

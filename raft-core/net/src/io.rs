@@ -104,7 +104,11 @@ pub trait Sink {
 
 impl Sink for Vec<(SocketAddr, Vec<u8>)> {
     fn send(&mut self, transmit: Transmit<'_>, _: &mut Drops) -> bool {
-        self.extend(transmit.datagrams().map(|it| (transmit.to, it.to_vec())));
+        self.extend(
+            transmit
+                .datagrams()
+                .map(|datagram| (transmit.to, datagram.to_vec())),
+        );
         true
     }
 }

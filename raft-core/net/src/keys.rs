@@ -46,7 +46,9 @@ impl Keyring {
             // Key rotation concatenates files. So a byte order mark can start any line, and if a file lacks its final line break, the
             // next one's comment follows a key.
             let line = line.split('#').next().unwrap_or_default();
-            let line = line.trim_matches(|it: char| it == '\u{feff}' || it.is_whitespace());
+            let line = line.trim_matches(|character: char| {
+                character == '\u{feff}' || character.is_whitespace()
+            });
             if line.is_empty() {
                 continue;
             }

@@ -76,7 +76,7 @@ impl AddressSearch {
         self.addresses
             .iter()
             .copied()
-            .find(|it| is_same(*it, source))
+            .find(|address| is_same(*address, source))
     }
 
     /// Records that the peer sent from an address that its name does not resolve to, so it may have moved. Returns whether this source is
@@ -105,7 +105,7 @@ impl AddressSearch {
         if self.addresses.len() < 2 || self.tried.is_some_and(|(_, at)| now < at + time) {
             return None;
         }
-        let is_later = |it: &&SocketAddr| self.tried.is_none_or(|(last, _)| **it > last);
+        let is_later = |address: &&SocketAddr| self.tried.is_none_or(|(last, _)| **address > last);
         let next = *self
             .addresses
             .iter()
@@ -123,7 +123,7 @@ mod tests {
     fn lookups_continue_in_whatever_order_earlier_ones_have_ended() {
         let mut search = AddressSearch::default();
         for round in 0..2 * MAX_CONCURRENT_LOOKUPS {
-            let [slow, fast] = [0, 1].map(|it| MAX_LOOKUP_DELAY * (2 * round + it));
+            let [slow, fast] = [0, 1].map(|offset| MAX_LOOKUP_DELAY * (2 * round + offset));
             assert!(search.begins_lookup(slow, true) && search.begins_lookup(fast, true));
             assert!(search.ends_lookup(fast));
             search.set_addresses(fast, Vec::new());

@@ -32,8 +32,8 @@ fn write(network: &mut Network, id: NodeId) -> u64 {
     let member = network.node_mut(id).with_log();
     let ticket = member.propose(&Write::put(0, 10), now).unwrap();
     let mut result = None;
-    network.run_until(|it| {
-        result = it.node_mut(id).with_log().take_answer(ticket);
+    network.run_until(|network| {
+        result = network.node_mut(id).with_log().take_answer(ticket);
         result.is_some()
     });
     result.unwrap().unwrap().count
@@ -44,12 +44,16 @@ fn write(network: &mut Network, id: NodeId) -> u64 {
 fn change_members(network: &mut Network, change: MemberChange) {
     let token = Token(network.now.as_millis() as u64);
     network.node_mut(A).with_log().change_members(token, change);
-    network.run_until(|it| {
-        it.node_mut(A).notices.drain(..).any(|notice| match notice {
-            Notice::Reply(_, Reply::Step(Step::Refused(reason))) => panic!("{reason}"),
-            Notice::Reply(to, Reply::Step(Step::Done)) => to == token,
-            _ => false,
-        })
+    network.run_until(|network| {
+        network
+            .node_mut(A)
+            .notices
+            .drain(..)
+            .any(|notice| match notice {
+                Notice::Reply(_, Reply::Step(Step::Refused(reason))) => panic!("{reason}"),
+                Notice::Reply(to, Reply::Step(Step::Done)) => to == token,
+                _ => false,
+            })
     });
 }
 
@@ -99,14 +103,14 @@ fn a_member_that_missed_its_removal_learns_of_it_when_it_restarts() {
     change_members(&mut network, MemberChange::Remove(C));
     network.run_for(6 * T);
     network.start(settings(C, &VOTERS, Start::Restart), Mode::WithLog);
-    network.run_until(|it| it.node(C).member().stats().log.unwrap().removed);
+    network.run_until(|network| network.node(C).member().stats().log.unwrap().removed);
 }
 
 #[test]
 fn election_only_members_can_restart_with_a_log() {
     let mut network = bootstrap(Mode::ElectionOnly);
-    let leader_term = |it: &Network| VOTERS.iter().find_map(|id| lease_term(it, *id));
-    network.run_until(|it| leader_term(it).is_some());
+    let leader_term = |network: &Network| VOTERS.iter().find_map(|id| lease_term(network, *id));
+    network.run_until(|network| leader_term(network).is_some());
     let term = leader_term(&network).unwrap();
     for id in VOTERS {
         network.start(settings(id, &VOTERS, Start::Restart), Mode::WithLog);
@@ -130,14 +134,14 @@ fn transfers_to_a_preferred_node_that_cannot_win_back_off() {
         }
         network.start(settings, Mode::ElectionOnly);
     }
-    let lost = |it: &Network| it.node(A).member().view().lost;
-    network.run_until(|it| lost(it).is_some());
+    let lost = |network: &Network| network.node(A).member().view().lost;
+    network.run_until(|network| lost(network).is_some());
     let (term, reason) = lost(&network).unwrap();
     assert_eq!(reason, LostReason::Transfer);
-    network.run_until(|it| lease_term(it, A) > Some(term));
+    network.run_until(|network| lease_term(network, A) > Some(term));
 
     // The first attempt came after ten election timeouts. The second one must wait twice as long.
     network.run_for(19 * T);
     assert_eq!(lost(&network), Some((term, reason)));
-    network.run_until(|it| lost(it).unwrap().0 > term);
+    network.run_until(|network| lost(network).unwrap().0 > term);
 }

@@ -92,7 +92,8 @@ mod tests {
             let mut rest = &entry[..];
             assert_eq!(Stamp::read_usual(&mut rest), Some(stamp));
             assert_eq!(rest, b"request");
-            for (at, byte) in (0..entry.len()).flat_map(|at| (0..=255).map(move |it| (at, it))) {
+            for (at, byte) in (0..entry.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte)))
+            {
                 let mut changed = entry.clone();
                 changed[at] = byte;
                 let (mut ours, mut serdes) = (&changed[..], &changed[..]);

@@ -59,13 +59,13 @@ fn part(path: &[&str]) -> String {
 }
 
 fn layer(module: &str) -> usize {
-    let layer = LAYERS.iter().position(|it| it.contains(&module));
+    let layer = LAYERS.iter().position(|layer| layer.contains(&module));
     layer.unwrap_or_else(|| panic!("add `{module}` to LAYERS"))
 }
 
 /// The words and punctuation of Rust code, without line comments and literals. `::` is one token.
 fn tokens(mut code: &str) -> Vec<&str> {
-    let is_word = |it: char| it.is_alphanumeric() || it == '_';
+    let is_word = |character: char| character.is_alphanumeric() || character == '_';
     let mut tokens = Vec::new();
     while let Some(first) = code.chars().next() {
         let (length, is_token) = match code.as_bytes() {
@@ -74,7 +74,11 @@ fn tokens(mut code: &str) -> Vec<&str> {
             [b'\'', b'\\', _, b'\'', ..] => (4, false),
             [b'\'', _, b'\'', ..] => (3, false),
             [b':', b':', ..] => (2, true),
-            _ if is_word(first) => (code.find(|it| !is_word(it)).unwrap_or(code.len()), true),
+            _ if is_word(first) => (
+                code.find(|character| !is_word(character))
+                    .unwrap_or(code.len()),
+                true,
+            ),
             _ => (first.len_utf8(), !first.is_whitespace()),
         };
         tokens.extend(is_token.then_some(&code[..length]));
@@ -151,8 +155,8 @@ fn paths<'a>(module: &[&'a str], code: &'a str) -> Vec<Vec<&'a str>> {
 /// For each name that `member/mod.rs` imports or re-exports, the module that it comes from.
 fn reexports(code: &str) -> BTreeMap<&str, String> {
     let (tokens, mut names) = (tokens(code), BTreeMap::new());
-    for statement in tokens.split(|it| *it == ";") {
-        if let Some(start) = statement.iter().position(|it| *it == "use") {
+    for statement in tokens.split(|token| *token == ";") {
+        if let Some(start) = statement.iter().position(|token| *token == "use") {
             for path in read_paths(&mut &statement[start + 1..], Vec::new()) {
                 names.insert(path[path.len() - 1], part(&path));
             }
@@ -165,7 +169,7 @@ fn reexports(code: &str) -> BTreeMap<&str, String> {
 fn imports(file: &str, code: &str, reexports: &BTreeMap<&str, String>) -> Vec<String> {
     let names = file.trim_end_matches(".rs").split('/');
     let module = ["crate", "member"].into_iter().chain(names);
-    let module: Vec<_> = module.filter(|it| *it != "mod").collect();
+    let module: Vec<_> = module.filter(|token| *token != "mod").collect();
     let imported = |path: Vec<&str>| match path[..] {
         ["crate", "member"] | ["crate", "member", "*"] => Some("*".to_owned()),
         ["crate", "member", name, ..] => {
@@ -174,16 +178,21 @@ fn imports(file: &str, code: &str, reexports: &BTreeMap<&str, String>) -> Vec<St
         _ => None,
     };
     let imports = paths(&module, code).into_iter().filter_map(imported);
-    imports.filter(|it| *it != part(&module[2..])).collect()
+    imports
+        .filter(|import| *import != part(&module[2..]))
+        .collect()
 }
 
 /// The files under a folder, relative to it.
 fn files(folder: &Path) -> Vec<String> {
     let mut names = Vec::new();
-    for path in fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()) {
+    for path in fs::read_dir(folder)
+        .unwrap()
+        .map(|result| result.unwrap().path())
+    {
         let name = path.file_name().unwrap().to_str().unwrap();
         match path.is_dir() {
-            true => names.extend(files(&path).iter().map(|it| format!("{name}/{it}"))),
+            true => names.extend(files(&path).iter().map(|inner| format!("{name}/{inner}"))),
             false => names.extend(name.ends_with(".rs").then(|| name.to_owned())),
         }
     }
@@ -198,7 +207,7 @@ fn each_part_of_the_member_imports_only_lower_layers() {
     let reexports = reexports(&root);
     let part = |file: &str| part(&Vec::from_iter(file.split(['/', '.'])));
     let mut violations = Vec::new();
-    for file in files.iter().filter(|it| *it != "mod.rs") {
+    for file in files.iter().filter(|file| *file != "mod.rs") {
         let own = layer(&part(file));
         for import in imports(file, &read(file), &reexports) {
             if layer(&import) >= own {
@@ -211,7 +220,7 @@ fn each_part_of_the_member_imports_only_lower_layers() {
         "move the imported item down, or its user up: {violations:#?}"
     );
     for module in LAYERS.concat() {
-        let exists = module == "*" || files.iter().any(|it| part(it) == module);
+        let exists = module == "*" || files.iter().any(|file| part(file) == module);
         assert!(exists, "remove `{module}` from LAYERS");
     }
 }

@@ -81,9 +81,13 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
             return false;
         };
         let (count, last) = (entries.len(), self.raft.state().last_log().index);
-        let reaches_end = |action| sent_entries(action).is_some_and(|(_, it)| it.end() == last);
-        let earlier = self.writes.as_mut().and_then(|it| it.entries.back_mut());
-        let absorb = || earlier.is_some_and(|it| it.absorb(entries));
+        let reaches_end =
+            |action| sent_entries(action).is_some_and(|(_, append)| append.end() == last);
+        let earlier = self
+            .writes
+            .as_mut()
+            .and_then(|writes| writes.entries.back_mut());
+        let absorb = || earlier.is_some_and(|earlier| earlier.absorb(entries));
         let extends = append.change.is_none()
             && (1..=self.raft.config.window.saturating_sub(append.entries.count)).contains(&count)
             && sends.iter().all(reaches_end)

@@ -40,7 +40,7 @@ pub(super) fn into_later<'a>(
             if *to == follower {
                 let both = first
                     .merged_with(second)
-                    .filter(|it| it.leader_commit <= committed);
+                    .filter(|append| append.leader_commit <= committed);
                 return both.map(|both| *second = both).is_some();
             }
         } else if let (Action::Log(LogAction::Commit { through }), true) = (&action, is_synced) {

@@ -317,7 +317,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
             if !self
                 .writes
                 .as_ref()
-                .is_some_and(|it| it.merge_first(pending))
+                .is_some_and(|writes| writes.merge_first(pending))
             {
                 return;
             }
@@ -403,9 +403,10 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
     #[inline]
     fn stalls(&self, now: impl Fn() -> I) -> bool {
         let writes = self.writes.as_ref();
-        writes.is_some_and(|it| {
-            it.sync_since
-                .is_some_and(|since| now() > since + it.stall_timeout)
+        writes.is_some_and(|writes| {
+            writes
+                .sync_since
+                .is_some_and(|since| now() > since + writes.stall_timeout)
         })
     }
 

@@ -123,8 +123,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
 
     #[cold]
     fn precedes_own_commit(&self, hard: &HardState, earlier: &[Action]) -> bool {
-        let mut waiting = self.waiting.iter().map(|(_, it)| it).chain(earlier);
-        let is_own_commit = |it: &Action| matches!(it, Action::Log(LogAction::Commit { through }) if Some(through.term) == self.led);
+        let mut waiting = self.waiting.iter().map(|(_, action)| action).chain(earlier);
+        let is_own_commit = |action: &Action| matches!(action, Action::Log(LogAction::Commit { through }) if Some(through.term) == self.led);
         hard.voted_for == Some(self.id)
             && Some(hard.current_term) > self.led
             && waiting.any(is_own_commit)
@@ -141,7 +141,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     fn place(&self, action: &Action) -> usize {
         let mut waiting = self.waiting.iter();
         let last = waiting.rposition(|(_, earlier)| !passes(action, earlier));
-        last.map_or(0, |it| it + 1)
+        last.map_or(0, |last| last + 1)
     }
 
     /// Whether any action waits here.
@@ -193,7 +193,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
 
     fn has_waiting(&self) -> bool {
         self.waiting.front().is_some_and(|(writes, action)| {
-            let may_send = commit_sent_with(action).is_some_and(|it| it <= self.committed);
+            let may_send = commit_sent_with(action).is_some_and(|commit| commit <= self.committed);
             self.synced >= *writes || may_send || self.commits_stable(action)
         })
     }
@@ -210,7 +210,10 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
             let waits = (!complete && self.holds_back(action))
                 || (after_snapshot && action.rests_on_log())
                 || (self.commits_stable(action)
-                    && !pending.iter().take(offset).all(|it| passes(action, it)));
+                    && !pending
+                        .iter()
+                        .take(offset)
+                        .all(|earlier| passes(action, earlier)));
             after_snapshot |= matches!(action, Action::Log(LogAction::InstallSnapshot { .. }));
             !waits
         });

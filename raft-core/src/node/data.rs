@@ -59,7 +59,7 @@ impl Deref for Data {
         let bytes = self
             .buffer
             .as_ref()
-            .and_then(|it| it.get(self.start..self.end));
+            .and_then(|buffer| buffer.get(self.start..self.end));
         bytes.unwrap_or_default()
     }
 }
@@ -101,7 +101,9 @@ pub(super) struct Batch {
 /// Appends an entry to the bytes of a batch.
 #[inline]
 pub(super) fn push_entry(bytes: &mut Vec<u8>, content: Option<&[u8]>) {
-    let prefix = content.map_or(0, |it| u32::try_from(it.len() + 1).unwrap_or(u32::MAX));
+    let prefix = content.map_or(0, |content| {
+        u32::try_from(content.len() + 1).unwrap_or(u32::MAX)
+    });
     bytes.extend_from_slice(&prefix.to_le_bytes());
     bytes.extend_from_slice(content.unwrap_or_default());
 }

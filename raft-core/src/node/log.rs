@@ -250,7 +250,7 @@ impl Log {
     ) -> Option<Batch> {
         let mut runs = self
             .after(after)
-            .take_while(|it| it.append.entries.term == entries.term);
+            .take_while(|run| run.append.entries.term == entries.term);
         let mut batch = runs.next().filter(|_| after >= self.base)?.batch;
         let available = batch.count;
         batch.truncate(entries.count, batch.first_length().max(most_bytes));
@@ -282,14 +282,14 @@ impl Log {
         let found = self
             .addresses
             .iter()
-            .rfind(|it| it.id == id && it.since <= index)?;
+            .rfind(|address| address.id == id && address.since <= index)?;
         Some(&found.text)
     }
 
     /// The metadata of the log, which continues this snapshot. A node that has not joined its cluster yet has none.
     pub(super) fn stored(&self, header: Option<&Header>) -> Result<StoredLog, LogError> {
-        let mut stored = header.map_or_else(StoredLog::joining, |it| {
-            StoredLog::behind(it.position, it.members.clone())
+        let mut stored = header.map_or_else(StoredLog::joining, |header| {
+            StoredLog::behind(header.position, header.members.clone())
         });
         for Run { append, .. } in self.after(self.base) {
             stored.append(append.entries, append.change)?;

@@ -206,7 +206,7 @@ impl<T, I: Time> Node<T, I> {
             log,
         } = record::replay(id, records)?;
         let stored = log
-            .stored(snapshot.as_ref().map(|it| &it.header))
+            .stored(snapshot.as_ref().map(|snapshot| &snapshot.header))
             .map_err(RestoreError::Log);
         // Nodes and starts get different timeouts even if they all have the same seed.
         let seed = seed ^ id.0.rotate_left(32) ^ number;

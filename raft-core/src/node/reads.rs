@@ -173,7 +173,7 @@ impl<T, I: Time> Node<T, I> {
         let confirmed = self
             .reads
             .unconfirmed
-            .partition_point(|it| it.count <= count);
+            .partition_point(|read| read.count <= count);
         for Unconfirmed {
             reader, deadline, ..
         } in self.reads.unconfirmed.drain(..confirmed)
@@ -204,7 +204,7 @@ impl<T, I: Time> Node<T, I> {
             .unconfirmed
             .iter_mut()
             .rev()
-            .take_while(|it| it.deadline.is_none())
+            .take_while(|read| read.deadline.is_none())
         {
             read.deadline = Some(now + self.limits.request_timeout);
         }
@@ -310,7 +310,7 @@ impl<T, I: Time> Node<T, I> {
                 state
                     .membership()
                     .voters()
-                    .filter(|it| *it != id)
+                    .filter(|voter| *voter != id)
                     .map(request),
             );
         } else if let Some(leader) = leader.filter(|leader| *leader != id) {

@@ -144,7 +144,7 @@ pub(super) fn address_of(
         .map(|(_, address)| address.as_ref().as_bytes());
     listed
         .next()
-        .filter(|it| it.len() <= MAX_ADDRESS)
+        .filter(|address| address.len() <= MAX_ADDRESS)
         .ok_or(RecordError::Address { id })
 }
 
@@ -230,7 +230,7 @@ pub(super) fn replay(
     } = *merged?;
     let mut log = snapshot
         .as_ref()
-        .map_or_else(Log::default, |it| Log::behind(&it.header));
+        .map_or_else(Log::default, |snapshot| Log::behind(&snapshot.header));
     for run in tail {
         let (after, count) = (run.append.after, run.append.entries.count);
         if !(log.base()..=log.last()).contains(&after) || count != run.batch.count || count == 0 {

@@ -88,10 +88,9 @@ impl<T, I> Requests<T, I> {
     /// terms. A truncation rules out nothing, because another node may still commit the deleted entries (Figure 8).
     #[inline]
     pub(super) fn settle(&mut self, entry: LogPosition, out: &mut VecDeque<Next<T>>) -> Option<T> {
-        while let Some(request) = self
-            .appended
-            .pop_front_if(|it| it.position.index <= entry.index || it.position.term < entry.term)
-        {
+        while let Some(request) = self.appended.pop_front_if(|request| {
+            request.position.index <= entry.index || request.position.term < entry.term
+        }) {
             if request.position == entry {
                 return Some(request.ticket);
             }

@@ -63,7 +63,7 @@ impl<T, I: Time> Node<T, I> {
             .snapshots
             .stored
             .as_ref()
-            .filter(|it| is_own && it.position.index <= point.header.position.index);
+            .filter(|header| is_own && header.position.index <= point.header.position.index);
         let Some(previous) = stored.cloned() else {
             return self
                 .out
@@ -183,11 +183,11 @@ impl<T, I: Time> Node<T, I> {
     fn rewrite(&mut self, snapshot: Option<Snapshot>, file_bytes: usize) {
         let (header, length) = snapshot
             .as_ref()
-            .map(|it| (it.header.clone(), it.state.len()))
+            .map(|snapshot| (snapshot.header.clone(), snapshot.state.len()))
             .unzip();
         let tail = header
             .iter()
-            .flat_map(|it| self.log.after(it.position.index))
+            .flat_map(|header| self.log.after(header.position.index))
             .collect();
         if let Some(header) = &header {
             self.withdraw_older_offer(header.position.index);

@@ -82,7 +82,7 @@ impl Syncs {
     #[inline]
     pub(super) fn end(&mut self) -> bool {
         self.durable = self.running.take().unwrap_or(self.durable);
-        self.awaited.take_if(|it| *it <= self.durable).is_some()
+        self.awaited.take_if(|sync| *sync <= self.durable).is_some()
     }
 
     #[inline]

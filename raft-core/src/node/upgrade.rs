@@ -92,7 +92,7 @@ impl<C> OldStorage<C> {
             };
             if content
                 .as_ref()
-                .is_some_and(|it| it.len() > Limits::MAX_PACKET_BYTES)
+                .is_some_and(|content| content.len() > Limits::MAX_PACKET_BYTES)
             {
                 return Err(RecordError::Entries {
                     after: LogIndex(after),
@@ -179,7 +179,7 @@ fn entries_after<C>(
         )?;
     }
     // Entries of an earlier term belong to a log that the snapshot has replaced.
-    if kept.first().is_some_and(|it| it.term < snapshot.term) {
+    if kept.first().is_some_and(|entry| entry.term < snapshot.term) {
         kept.clear();
     }
     Ok(kept)

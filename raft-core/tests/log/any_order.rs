@@ -74,7 +74,10 @@ impl Run {
         for node in self.replicas.nodes.values() {
             if let Role::Leader(leader) = node.raft.state().role() {
                 let progress = &leader.replication.as_ref().unwrap().progress;
-                assert!(!progress.iter().any(|it| it.lost_entries), "{progress:?}");
+                assert!(
+                    !progress.iter().any(|progress| progress.lost_entries),
+                    "{progress:?}"
+                );
             }
         }
     }
@@ -169,7 +172,11 @@ impl Run {
                 return;
             }
         }
-        let states = self.replicas.nodes.values().map(|it| it.raft.state());
+        let states = self
+            .replicas
+            .nodes
+            .values()
+            .map(|replica| replica.raft.state());
         let states: Vec<String> = states.map(|state| format!("{state:?}")).collect();
         panic!("nothing is committed any more:\n{}", states.join("\n"));
     }

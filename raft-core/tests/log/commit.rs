@@ -58,14 +58,14 @@ fn a_follower_stores_entries_before_it_commits_and_acknowledges_them() {
     let mut replicas = Replicas::new(3, Options::default());
     let actions = replicas.follow(committed(entries(1, at(0, 0), 1, 3), 3));
     let order = [
-        place(&actions, |it| matches!(it, Action::Persist(_))),
-        place(&actions, |it| {
-            matches!(it, Action::Log(LogAction::Append(_)))
+        place(&actions, |action| matches!(action, Action::Persist(_))),
+        place(&actions, |action| {
+            matches!(action, Action::Log(LogAction::Append(_)))
         }),
-        place(&actions, |it| {
-            matches!(it, Action::Log(LogAction::Commit { .. }))
+        place(&actions, |action| {
+            matches!(action, Action::Log(LogAction::Commit { .. }))
         }),
-        place(&actions, |it| matches!(it, Action::Send { .. })),
+        place(&actions, |action| matches!(action, Action::Send { .. })),
     ];
     assert!(order.is_sorted(), "{actions:?}");
 }
@@ -112,11 +112,11 @@ fn a_leader_commits_before_it_notifies_its_followers() {
     replicas.elect(1);
     replicas.propose(1, 1);
     let actions = replicas.respond(2, matched(2));
-    let commit = place(&actions, |it| {
-        matches!(it, Action::Log(LogAction::Commit { .. }))
+    let commit = place(&actions, |action| {
+        matches!(action, Action::Log(LogAction::Commit { .. }))
     });
-    let told = place(&actions, |it| {
-        matches!(it, Action::Send { message: Message::AppendEntries(request), .. }
+    let told = place(&actions, |action| {
+        matches!(action, Action::Send { message: Message::AppendEntries(request), .. }
             if request.leader_commit == LogIndex(2))
     });
     assert!(commit < told, "{actions:?}");

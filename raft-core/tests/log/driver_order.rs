@@ -52,9 +52,16 @@ fn request_of(action: &Action) -> Option<(NodeId, AppendEntries)> {
 
 /// All that a merged message takes from its last part.
 fn ending(action: &Action) -> Option<impl PartialEq + use<>> {
-    let (to, it) = request_of(action)?;
-    let end = it.prev_log.index.0 + u64::from(it.entries.count);
-    Some((to, it.term, it.round, it.leader_commit, it.compacted, end))
+    let (to, request) = request_of(action)?;
+    let end = request.prev_log.index.0 + u64::from(request.entries.count);
+    Some((
+        to,
+        request.term,
+        request.round,
+        request.leader_commit,
+        request.compacted,
+        end,
+    ))
 }
 
 impl Tracked {
@@ -77,7 +84,8 @@ impl Tracked {
 
     fn stepped(&mut self) {
         let step = self.node.latest_step().iter();
-        self.actions.extend(step.map(|it| (*it, Fate::Waits)));
+        self.actions
+            .extend(step.map(|action| (*action, Fate::Waits)));
     }
 
     fn step(&mut self, event: Event) {
@@ -99,17 +107,18 @@ impl Tracked {
             return;
         }
         let step = self.node.latest_step();
-        if matches!(step[0], Action::Log(LogAction::Append(it)) if it.entries.count == count) {
+        if matches!(step[0], Action::Log(LogAction::Append(append)) if append.entries.count == count)
+        {
             return self.stepped();
         }
         // The entries were added to the previous proposal.
         for (action, _) in self.actions.iter_mut().rev().take(step.len()) {
             match action {
-                Action::Log(LogAction::Append(it)) => it.entries.count += count,
+                Action::Log(LogAction::Append(append)) => append.entries.count += count,
                 Action::Send {
-                    message: Message::AppendEntries(it),
+                    message: Message::AppendEntries(request),
                     ..
-                } => it.entries.count += count,
+                } => request.entries.count += count,
                 _ => panic!("{action:?} is no part of a proposal"),
             }
         }
@@ -121,13 +130,13 @@ impl Tracked {
             return self
                 .actions
                 .iter()
-                .position(|it| *it == (*action, Fate::Waits));
+                .position(|entry| *entry == (*action, Fate::Waits));
         };
         self.sent.push(*action);
         let mut count = 0;
         self.actions.iter_mut().position(|(part, fate)| {
             let Some((_, request)) =
-                request_of(part).filter(|it| it.0 == to && *fate == Fate::Waits)
+                request_of(part).filter(|sent| sent.0 == to && *fate == Fate::Waits)
             else {
                 return false;
             };
@@ -182,7 +191,10 @@ impl Tracked {
             self.led = term;
         }
         // Keep the list short.
-        let done = self.actions.iter().take_while(|(_, it)| *it == Fate::Done);
+        let done = self
+            .actions
+            .iter()
+            .take_while(|(_, fate)| *fate == Fate::Done);
         self.actions.drain(..done.count());
         Some(next)
     }
@@ -190,7 +202,7 @@ impl Tracked {
     /// The contract: whether an action may overtake an earlier one that is not complete.
     fn may_pass(&self, action: &Action, earlier: &Action, fate: Fate) -> bool {
         use LogAction::{Append, Commit, InstallSnapshot};
-        let entries = |action| request_of(action).map(|(_, it)| it.leader_commit);
+        let entries = |action| request_of(action).map(|(_, append)| append.leader_commit);
         if entries(earlier).is_some() {
             // It may have become a part of a later message.
             return true;
@@ -211,8 +223,8 @@ impl Tracked {
                 through.index <= append.after && append.change.is_none() && fate != Fate::Waits
             }
             (Action::Log(Commit { through: commit }), Action::Send { message, .. }) => {
-                matches!(message, Message::AppendEntriesResponse(it)
-                    if matches!(it.result, AppendResult::Matched { through } if through > commit.index))
+                matches!(message, Message::AppendEntriesResponse(response)
+                    if matches!(response.result, AppendResult::Matched { through } if through > commit.index))
             }
             (_, Action::Log(Append(_) | Commit { .. })) => {
                 let known = entries(action).is_some_and(|commit| commit <= self.committed);
@@ -297,11 +309,11 @@ fn run(seed: u64) {
             node.synced();
         }
         let repeats = |action| {
-            request_of(action).is_some_and(|(_, it)| it.entries.count == 0)
+            request_of(action).is_some_and(|(_, append)| append.entries.count == 0)
                 && node.sent.iter().any(|sent| ending(sent) == ending(action))
         };
-        let mut waiting = node.actions.iter().filter(|it| it.1 != Fate::Done);
-        assert_eq!(waiting.find(|it| !repeats(&it.0)), None);
+        let mut waiting = node.actions.iter().filter(|entry| entry.1 != Fate::Done);
+        assert_eq!(waiting.find(|entry| !repeats(&entry.0)), None);
     }
 }
 
@@ -462,7 +474,9 @@ fn a_vote_does_not_wait_for_the_log() {
     };
     follower.receive(3, Message::RequestVote(request));
     let (sent, _) = follower.drain();
-    assert!(matches!(sent[..], [(3, Message::RequestVoteResponse(it))] if it.vote_granted));
+    assert!(
+        matches!(sent[..], [(3, Message::RequestVoteResponse(response))] if response.vote_granted)
+    );
 }
 
 /// A leader of term 1 that has counted its entry 2, which is not durable yet.
@@ -480,7 +494,7 @@ fn vote_requests(node: &mut Tracked) -> [usize; 2] {
     [(); 2].map(|()| {
         let sent = node.drain().0.into_iter();
         node.synced();
-        sent.filter(|it| matches!(it.1, Message::RequestVote(_)))
+        sent.filter(|sent| matches!(sent.1, Message::RequestVote(_)))
             .count()
     })
 }
@@ -544,7 +558,9 @@ fn no_other_campaign_or_vote_waits_for_the_log() {
     };
     voter.receive(2, Message::RequestVote(request));
     let (sent, _) = voter.drain();
-    assert!(matches!(sent[..], [(2, Message::RequestVoteResponse(it))] if it.vote_granted));
+    assert!(
+        matches!(sent[..], [(2, Message::RequestVoteResponse(response))] if response.vote_granted)
+    );
 }
 
 // Without it: installing the snapshot deletes the entries that were written after it.

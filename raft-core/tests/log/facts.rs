@@ -67,9 +67,8 @@ fn a_learned_commit_of_an_entry_that_is_not_in_the_log_changes_nothing() {
 fn the_term_of_a_learned_commit_is_durable_before_the_commit() {
     for mut driver in [follower(), leader()] {
         let actions = learn(&mut driver, at(1, 3), 5);
-        let persists =
-            |it: &Action| matches!(it, Action::Persist(it) if it.current_term == Term(5));
-        assert!(place(&actions, persists) < place(&actions, |it| *it == commit(at(1, 3))));
+        let persists = |action: &Action| matches!(action, Action::Persist(action) if action.current_term == Term(5));
+        assert!(place(&actions, persists) < place(&actions, |action| *action == commit(at(1, 3))));
         assert_eq!(role(&driver), RoleKind::Follower);
     }
 }

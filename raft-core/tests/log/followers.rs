@@ -78,7 +78,10 @@ fn a_leader_goes_back_once_a_round() {
     let back = |replicas: &mut Replicas, hint| {
         let actions = replicas.respond(2, refused(6, at(1, hint)));
         let entries = sent_to(2, &actions);
-        entries.iter().map(|it| it.entries.count).sum::<u32>()
+        entries
+            .iter()
+            .map(|append| append.entries.count)
+            .sum::<u32>()
     };
     assert_eq!(back(&mut replicas, 4), 3);
     replicas.respond(2, matched(5));
@@ -114,9 +117,9 @@ fn a_slow_disk_does_not_look_like_loss() {
     for _ in 0..5 {
         // The heartbeats arrive, and messages about the log wait.
         replicas.fire(1, Timer::Heartbeat);
-        replicas.deliver_if(|it| {
+        replicas.deliver_if(|parcel| {
             matches!(
-                it,
+                parcel,
                 Parcel::Message(Message::Heartbeat(_) | Message::HeartbeatResponse(_), _)
             )
         });

@@ -67,7 +67,10 @@ fn the_first_commit_sends_a_learner_its_entries() {
     replicas.cut = vec![1];
     replicas.win(2);
     // The learner responds before the voter.
-    replicas.queue.make_contiguous().sort_by_key(|it| it.1 != 4);
+    replicas
+        .queue
+        .make_contiguous()
+        .sort_by_key(|parcel| parcel.1 != 4);
     replicas.deliver_all();
     assert_eq!(replicas.last(4), replicas.last(2));
 }

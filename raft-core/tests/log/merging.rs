@@ -37,8 +37,14 @@ fn leader() -> Driver {
 /// For each message to a follower: the previous index, the number of entries, and the commit index.
 fn told(id: u64, actions: &[Action]) -> Vec<(u64, u32, u64)> {
     let sent = sent_to(id, actions).into_iter();
-    sent.map(|it| (it.prev_log.index.0, it.entries.count, it.leader_commit.0))
-        .collect()
+    sent.map(|append| {
+        (
+            append.prev_log.index.0,
+            append.entries.count,
+            append.leader_commit.0,
+        )
+    })
+    .collect()
 }
 
 fn propose(leader: &mut Driver, count: u32) -> Vec<Action> {
@@ -65,7 +71,9 @@ fn proposals_in_a_row_share_a_write_and_a_message() {
         assert_eq!(leader.node.propose(1), Ok(at(1, index)));
     }
     let actions = settle(&mut leader);
-    assert!(matches!(log_actions(&actions)[..], [LogAction::Append(it)] if it.entries.count == 64));
+    assert!(
+        matches!(log_actions(&actions)[..], [LogAction::Append(append)] if append.entries.count == 64)
+    );
     assert_eq!([2, 3].map(|id| told(id, &actions)), [[(1, 64, 1)]; 2]);
 }
 

@@ -305,7 +305,7 @@ impl Replicas {
                 // A new entry is sent before it is written.
                 let written = disk
                     .entry(LogIndex(index))
-                    .filter(|it| it.term == request.entries.term);
+                    .filter(|entry| entry.term == request.entries.term);
                 let new = || {
                     let last = disk.base.0.index.0 + disk.log.len() as u64;
                     let change = request.change;

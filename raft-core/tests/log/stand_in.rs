@@ -44,7 +44,7 @@ fn a_paused_node_with_the_only_copy_leads_until_another_has_it() {
     assert_eq!(cluster.leaders(), [1, 3]);
     assert_eq!(cluster.raft(2).state().role().kind(), RoleKind::Follower);
     // Work of node 1 may still run, so node 3 must not begin at once.
-    let begins_at_once = |(_, it): &(u64, Leadership)| matches!(it, Leadership::Gained { predecessor_stopped, .. } if *predecessor_stopped);
+    let begins_at_once = |(_, leadership): &(u64, Leadership)| matches!(leadership, Leadership::Gained { predecessor_stopped, .. } if *predecessor_stopped);
     assert!(!cluster.leadership.iter().any(begins_at_once));
 }
 
@@ -64,13 +64,28 @@ fn paused_nodes_elect_one_of_them_after_a_while_which_takes_no_lease() {
     assert_eq!(cluster.leaders(), [2]);
     let confirmed = |leadership: &Leadership| matches!(leadership, Leadership::Confirmed { .. });
     cluster.round(2);
-    assert!(!cluster.leadership.iter().any(|(_, it)| confirmed(it)));
+    assert!(
+        !cluster
+            .leadership
+            .iter()
+            .any(|(_, leadership)| confirmed(leadership))
+    );
     // After the pause it obtains a lease, from a round that announces one.
     let _ = cluster.step(2, Event::Resume);
     cluster.deliver_all();
-    assert!(!cluster.leadership.iter().any(|(_, it)| confirmed(it)));
+    assert!(
+        !cluster
+            .leadership
+            .iter()
+            .any(|(_, leadership)| confirmed(leadership))
+    );
     cluster.round(2);
-    assert!(cluster.leadership.iter().any(|(_, it)| confirmed(it)));
+    assert!(
+        cluster
+            .leadership
+            .iter()
+            .any(|(_, leadership)| confirmed(leadership))
+    );
     assert_eq!(
         cluster.raft(2).config().lease(),
         Some(Duration::from_millis(400))

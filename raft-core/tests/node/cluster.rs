@@ -133,7 +133,7 @@ impl Cluster {
         } = self.host(id);
         let records = records[..*durable]
             .iter()
-            .map(|it| Record::decode(&it.encode()).unwrap())
+            .map(|record| Record::decode(&record.encode()).unwrap())
             .collect();
         self.start(id, records);
     }
@@ -154,8 +154,8 @@ impl Cluster {
     pub(super) fn elect(&mut self, winner: u64) {
         let others = self.hosts.iter_mut().filter(|(id, _)| **id != winner);
         others.for_each(|(_, host)| host.node.pause());
-        self.run_until(|it| it.leads(winner));
-        self.hosts.values_mut().for_each(|it| it.node.resume());
+        self.run_until(|cluster| cluster.leads(winner));
+        self.hosts.values_mut().for_each(|host| host.node.resume());
         self.settle();
     }
 
@@ -209,7 +209,7 @@ impl Cluster {
     }
 
     pub(super) fn outcome(&mut self, ticket: u32) -> Outcome {
-        self.run_until(|it| it.outcomes.contains_key(&ticket));
+        self.run_until(|cluster| cluster.outcomes.contains_key(&ticket));
         self.outcomes[&ticket].clone()
     }
 
@@ -227,7 +227,7 @@ impl Cluster {
 
     pub(super) fn run(&mut self, time: Duration) {
         let end = self.now + time;
-        self.run_until(|it| it.now >= end);
+        self.run_until(|cluster| cluster.now >= end);
     }
 
     /// Delivers packets until none is left, while the clock stands still.
@@ -244,7 +244,7 @@ impl Cluster {
     pub(super) fn hop(&mut self) -> bool {
         self.poll_all();
         let packets = std::mem::take(&mut self.in_flight);
-        packets.iter().for_each(|it| self.deliver(it));
+        packets.iter().for_each(|sent| self.deliver(sent));
         !packets.is_empty()
     }
 
@@ -304,7 +304,7 @@ impl Cluster {
                     host.state += &format!("{}\n", std::str::from_utf8(&command).unwrap());
                     ticket
                         .into_iter()
-                        .for_each(|it| finish(it, Ok(host.state.clone())));
+                        .for_each(|ticket| finish(ticket, Ok(host.state.clone())));
                 }
                 Next::Load(state) => {
                     host.state = String::from_utf8(state.to_vec()).unwrap();

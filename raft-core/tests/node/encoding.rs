@@ -36,7 +36,7 @@ fn run() -> Cluster {
     let ticket = cluster.read(2);
     cluster.outcome(ticket).unwrap();
     cluster.node(1).transfer(None, true).unwrap();
-    cluster.run_until(|it| !it.leads(1));
+    cluster.run_until(|cluster| !cluster.leads(1));
     cluster
 }
 
@@ -52,7 +52,7 @@ fn the_frozen_records_restore_their_state_and_members() {
     let frozen = unhex(include_str!("records.hex"));
     let records: Vec<Record> = frozen
         .iter()
-        .map(|it| Record::decode(it).unwrap())
+        .map(|bytes| Record::decode(bytes).unwrap())
         .collect();
     assert_eq!(Vec::from_iter(records.iter().map(Record::encode)), frozen);
     let mut cluster = run();
@@ -64,7 +64,7 @@ fn the_frozen_records_restore_their_state_and_members() {
     );
     cluster.poll(1);
     assert_eq!(cluster.host(1).state, "one\ntwo\n");
-    cluster.run_until(|it| it.hosts[&1].state == "one\ntwo\nthree\n");
+    cluster.run_until(|cluster| cluster.hosts[&1].state == "one\ntwo\nthree\n");
 }
 
 /// `0.2.0.hex` has a paragraph with the records of each of four nodes. Node 1 has compacted its
@@ -91,19 +91,25 @@ fn the_frozen_packets_keep_their_bytes_and_cover_every_kind() {
     let frozen = unhex(include_str!("packets.hex"));
     let packets: Vec<Packet> = frozen
         .iter()
-        .map(|it| Packet::decode(it).unwrap())
+        .map(|bytes| Packet::decode(bytes).unwrap())
         .collect();
     assert_eq!(Vec::from_iter(packets.iter().map(Packet::encode)), frozen);
-    let kinds: BTreeMap<_, _> = packets.iter().map(|it| (kind(it), it)).collect();
+    let kinds: BTreeMap<_, _> = packets
+        .iter()
+        .map(|packet| (kind(packet), packet))
+        .collect();
     assert_eq!(kinds.len(), 15);
     let sent = run().sent;
-    assert!(sent.iter().all(|it| kinds.contains_key(&kind(&it.packet))));
+    assert!(
+        sent.iter()
+            .all(|sent| kinds.contains_key(&kind(&sent.packet)))
+    );
     // The messages have the frozen encoding of `wire`. The other packets do not depend on timing, so the run repeats them.
     assert!(
         packets
             .iter()
-            .filter(|it| it.message().is_none())
-            .all(|it| sent.iter().any(|sent| sent.packet == *it))
+            .filter(|packet| packet.message().is_none())
+            .all(|packet| sent.iter().any(|sent| sent.packet == *packet))
     );
 }
 

@@ -25,19 +25,26 @@ fn no_packet_exceeds_the_limit() {
     cluster.cut.clear();
     let ticket = cluster.join(1, 4);
     cluster.outcome(ticket).unwrap();
-    cluster.run_until(|it| {
-        it.hosts
+    cluster.run_until(|cluster| {
+        cluster
+            .hosts
             .values()
-            .all(|host| host.state == it.hosts[&1].state)
+            .all(|host| host.state == cluster.hosts[&1].state)
     });
-    let longest = cluster.sent.iter().map(|it| it.packet.encode().len()).max();
+    let longest = cluster
+        .sent
+        .iter()
+        .map(|sent| sent.packet.encode().len())
+        .max();
     assert!((1_000..1_100).contains(&longest.unwrap()), "{longest:?}");
 }
 
 #[test]
 fn the_longest_ids_and_addresses_stay_within_the_documented_overhead() {
     let (id, longest) = (NodeId(u64::MAX), "x".repeat(MAX_ADDRESS));
-    let voters: Vec<_> = (0..64).map(|it| (NodeId(id.0 - it), &longest)).collect();
+    let voters: Vec<_> = (0..64)
+        .map(|offset| (NodeId(id.0 - offset), &longest))
+        .collect();
     let record = Record::bootstrap(id, &voters, Vec::new()).unwrap();
     // A record holds the same list of members as the first packet of a snapshot.
     assert!(record.encode().len() <= 64 * 300);
@@ -74,16 +81,16 @@ fn a_removed_member_that_lags_gets_each_packet_about_once() {
         },
     );
     cluster.cut.insert(3);
-    (0..12).for_each(|it| cluster.write(1, &format!("command{it}")));
-    let removal = cluster.request(1, |node, it| node.remove(NodeId(3), it));
+    (0..12).for_each(|number| cluster.write(1, &format!("command{number}")));
+    let removal = cluster.request(1, |node, ticket| node.remove(NodeId(3), ticket));
     cluster.outcome(removal).unwrap();
     cluster.cut.clear();
     cluster.sent.clear();
-    cluster.run_until(|it| it.hosts[&3].node.state().membership().voters().count() == 2);
+    cluster.run_until(|cluster| cluster.hosts[&3].node.state().membership().voters().count() == 2);
     let packets = cluster
         .sent
         .iter()
-        .filter(|it| it.to == 3 && it.packet.is_bulk())
+        .filter(|sent| sent.to == 3 && sent.packet.is_bulk())
         .count();
     assert!((13..20).contains(&packets), "{packets}");
 }
@@ -102,17 +109,17 @@ fn the_packets_in_flight_at_a_removal_do_not_each_start_another_exchange() {
     for number in 0..50 {
         cluster.write(1, &format!("command{number}"));
         if number == 9 {
-            delayed.extend(cluster.sent.iter().filter(|it| it.to == 3).cloned());
+            delayed.extend(cluster.sent.iter().filter(|sent| sent.to == 3).cloned());
         }
     }
-    let removal = cluster.request(1, |node, it| node.remove(NodeId(3), it));
+    let removal = cluster.request(1, |node, ticket| node.remove(NodeId(3), ticket));
     cluster.outcome(removal).unwrap();
     cluster.cut.clear();
     cluster.sent.clear();
     cluster.in_flight = delayed;
     cluster.settle();
     assert_eq!(cluster.node(3).state().membership().voters().count(), 2);
-    let packets = cluster.sent.iter().filter(|it| it.to == 3).count();
+    let packets = cluster.sent.iter().filter(|sent| sent.to == 3).count();
     assert!(packets <= 60, "{packets}");
 }
 
@@ -126,7 +133,7 @@ fn a_member_that_lags_gets_all_its_packets_without_a_round_trip_for_each() {
         },
     );
     cluster.cut.insert(3);
-    (0..50).for_each(|it| cluster.write(1, &format!("command{it}")));
+    (0..50).for_each(|number| cluster.write(1, &format!("command{number}")));
     cluster.cut.clear();
     cluster.now += 6 * TICK;
     (0..10).for_each(|_| _ = cluster.hop());
@@ -149,7 +156,7 @@ fn a_message_whose_entries_were_overwritten_while_it_waited_is_not_sent() {
     cluster.now = stopped_at;
     for sent in std::mem::take(&mut cluster.sent)
         .iter()
-        .filter(|it| it.to == 1 && it.packet.is_bulk())
+        .filter(|sent| sent.to == 1 && sent.packet.is_bulk())
     {
         // The first copy only makes node 1 step down.
         cluster.deliver(sent);
@@ -160,7 +167,7 @@ fn a_message_whose_entries_were_overwritten_while_it_waited_is_not_sent() {
     let [former, new] = [1, 2].map(|id| cluster.hosts[&id].node.state().last_log());
     assert_eq!(former, new);
     assert!(!cluster.sent.iter().any(
-        |it| matches!(it.packet.message(), Some(Message::AppendEntries(it)) if it.entries.count > 0)
+        |sent| matches!(sent.packet.message(), Some(Message::AppendEntries(sent)) if sent.entries.count > 0)
     ));
 }
 
@@ -198,7 +205,7 @@ fn a_node_whose_disk_hangs_drops_packets_and_says_so() {
     };
     assert_eq!(cluster.host(2).reports.last(), Some(&dropped));
     cluster.host(2).holds_syncs = false;
-    cluster.run_until(|it| it.hosts[&2].state == "a\n");
+    cluster.run_until(|cluster| cluster.hosts[&2].state == "a\n");
 }
 
 #[test]
@@ -217,7 +224,9 @@ fn a_node_that_began_differently_neither_follows_nor_becomes_a_voter() {
             vec![Record::bootstrap(NodeId(id), &voters, state.into()).unwrap()],
         );
         cluster.node(id).pause();
-        let added = cluster.request(1, |node, it| node.add_voter(NodeId(4), "host-4", it));
+        let added = cluster.request(1, |node, ticket| {
+            node.add_voter(NodeId(4), "host-4", ticket)
+        });
         cluster.write(1, "a");
         if id == 4 {
             assert_eq!(

@@ -50,7 +50,9 @@ fn a_read_does_not_wait_for_an_earlier_one_whose_packets_were_lost() {
 fn a_learner_that_lags_waits_for_the_latest_write() {
     let mut cluster = Cluster::new(3, Limits::default());
     cluster.start(4, vec![Record::joining(NodeId(4))]);
-    let added = cluster.request(1, |node, it| node.add_learner(NodeId(4), "host-4", it));
+    let added = cluster.request(1, |node, ticket| {
+        node.add_learner(NodeId(4), "host-4", ticket)
+    });
     cluster.outcome(added).unwrap();
     cluster.run(Duration::from_millis(200));
     cluster.cut.insert(4);
@@ -95,10 +97,10 @@ fn a_new_leader_serves_reads_only_after_its_first_commit() {
     let read = cluster.read(2);
     for _ in 0..10 {
         cluster.poll_all();
-        cluster.in_flight.retain(|it| !it.packet.is_bulk());
+        cluster.in_flight.retain(|sent| !sent.packet.is_bulk());
         std::mem::take(&mut cluster.in_flight)
             .iter()
-            .for_each(|it| cluster.deliver(it));
+            .for_each(|sent| cluster.deliver(sent));
     }
     assert_eq!(cluster.outcome(read), Ok("a\n".into()));
 }

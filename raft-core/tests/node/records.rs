@@ -27,7 +27,7 @@ fn a_missing_record_is_an_error_unless_it_is_the_last() {
             _ => (missing + 1 < all.len()).then_some(RecordError::Gap { after, found }),
         };
         assert_eq!(
-            error(2, all.iter().filter(|it| *it != record).cloned()),
+            error(2, all.iter().filter(|other| *other != record).cloned()),
             expected
         );
     }
@@ -95,7 +95,7 @@ fn a_node_sends_nothing_until_its_first_rewrite_is_durable() {
     cluster.sent.clear();
     cluster.read(2);
     cluster.run(20 * TICK);
-    assert!(cluster.sent.iter().all(|it| it.from != 2));
+    assert!(cluster.sent.iter().all(|sent| sent.from != 2));
 }
 
 #[test]
@@ -104,12 +104,12 @@ fn a_vote_is_not_sent_before_it_is_durable() {
     cluster.host(3).holds_syncs = true;
     cluster.node(1).transfer(Some(NodeId(2)), true).unwrap();
     cluster.sent.clear();
-    let has_voted = |it: &Cluster| {
-        it.sent.iter().any(|it| {
-            it.from == 3 && matches!(it.packet.message(), Some(Message::RequestVoteResponse(_)))
+    let has_voted = |cluster: &Cluster| {
+        cluster.sent.iter().any(|sent| {
+            sent.from == 3 && matches!(sent.packet.message(), Some(Message::RequestVoteResponse(_)))
         })
     };
-    cluster.run_until(|it| it.hosts[&3].node.state().voted_for() == Some(NodeId(2)));
+    cluster.run_until(|cluster| cluster.hosts[&3].node.state().voted_for() == Some(NodeId(2)));
     assert!(!has_voted(&cluster));
     cluster.host(3).holds_syncs = false;
     cluster.run_until(has_voted);
@@ -124,9 +124,9 @@ fn acknowledged_writes_survive_a_power_cut_on_all_nodes() {
             ..Limits::default()
         },
     );
-    (0..20).for_each(|it| cluster.write(1, &it.to_string()));
+    (0..20).for_each(|number| cluster.write(1, &number.to_string()));
     let state = cluster.host(1).state.clone();
-    assert!(cluster.hosts.values().all(|it| it.records.len() < 10));
+    assert!(cluster.hosts.values().all(|host| host.records.len() < 10));
     (1..=3).for_each(|id| cluster.cut_power(id));
     let read = cluster.read(3);
     assert_eq!(cluster.outcome(read), Ok(state));

@@ -11,11 +11,11 @@ use super::cluster::{Cluster, address};
 fn proposals_between_two_polls_share_a_record_and_return_in_order() {
     let mut cluster = Cluster::new(3, Limits::default());
     let before = cluster.host(1).records.len();
-    let tickets = ["a", "", "c"].map(|it| cluster.propose(1, it));
-    let outcomes = tickets.map(|it| cluster.outcome(it).unwrap());
+    let tickets = ["a", "", "c"].map(|command| cluster.propose(1, command));
+    let outcomes = tickets.map(|ticket| cluster.outcome(ticket).unwrap());
     assert_eq!(outcomes, ["a\n", "a\n\n", "a\n\nc\n"]);
     assert_eq!(cluster.host(1).records.len(), before + 1);
-    assert!(cluster.hosts.values().all(|it| it.state == "a\n\nc\n"));
+    assert!(cluster.hosts.values().all(|host| host.state == "a\n\nc\n"));
 }
 
 #[test]
@@ -32,21 +32,21 @@ fn a_refused_request_returns_its_ticket_with_the_reason() {
         (cluster.propose(2, "a"), Failure::NotLeader(Some(NodeId(1)))),
         (cluster.propose(1, "12345"), Failure::TooLarge),
         (
-            cluster.request(2, |node, it| node.remove(NodeId(3), it)),
+            cluster.request(2, |node, ticket| node.remove(NodeId(3), ticket)),
             Failure::NotLeader(Some(NodeId(1))),
         ),
         (
-            cluster.request(1, |node, it| {
-                node.add_voter(NodeId(4), &"x".repeat(256), it)
+            cluster.request(1, |node, ticket| {
+                node.add_voter(NodeId(4), &"x".repeat(256), ticket)
             }),
             Failure::TooLarge,
         ),
         (
-            cluster.request(1, |node, it| node.remove(NodeId(1), it)),
+            cluster.request(1, |node, ticket| node.remove(NodeId(1), ticket)),
             refused(ChangeRefusal::Leader),
         ),
         (
-            cluster.request(1, |node, it| node.remove(NodeId(2), it)),
+            cluster.request(1, |node, ticket| node.remove(NodeId(2), ticket)),
             refused(ChangeRefusal::Pending),
         ),
     ];
@@ -72,11 +72,11 @@ fn an_overwritten_proposal_is_lost() {
     let mut cluster = Cluster::new(3, Limits::default());
     cluster.cut.insert(1);
     // The new leader's log ends before the last of these, which its higher term rules out too.
-    let tickets = ["a", "b", "c"].map(|it| cluster.propose(1, it));
+    let tickets = ["a", "b", "c"].map(|command| cluster.propose(1, command));
     cluster.elect(2);
     cluster.cut.clear();
     assert_eq!(
-        tickets.map(|it| cluster.outcome(it)),
+        tickets.map(|ticket| cluster.outcome(ticket)),
         [const { Err(Failure::Lost) }; 3]
     );
 }
@@ -123,7 +123,7 @@ fn a_truncated_proposal_can_still_be_applied() {
     }
     cluster.cut = [2, 3, 4].into();
     let term = cluster.node(5).state().current_term();
-    cluster.run_until(|it| it.hosts[&1].node.state().last_log().term == term);
+    cluster.run_until(|cluster| cluster.hosts[&1].node.state().last_log().term == term);
 
     cluster.cut = [1, 5].into();
     cluster.node(2).resume();
@@ -143,7 +143,7 @@ fn requests_end_in_time_while_the_disk_hangs() {
     assert_eq!(cluster.outcome(read), Err(Failure::Unavailable));
     assert!(cluster.leads(2) || cluster.leads(3));
     cluster.host(1).holds_syncs = false;
-    cluster.run_until(|it| it.hosts[&1].state == "a\n");
+    cluster.run_until(|cluster| cluster.hosts[&1].state == "a\n");
 }
 
 #[test]
@@ -155,9 +155,9 @@ fn an_address_reaches_every_member_and_survives_compaction_and_restarts() {
     cluster.write(1, "a");
     // Node 3 has never heard of its new leader.
     cluster.node(1).transfer(Some(NodeId(4)), true).unwrap();
-    cluster.run_until(|it| it.leads(4));
+    cluster.run_until(|cluster| cluster.leads(4));
     cluster.cut.clear();
-    cluster.run_until(|it| it.hosts[&3].state == "a\n");
+    cluster.run_until(|cluster| cluster.hosts[&3].state == "a\n");
     for id in 1..=4 {
         cluster.compact(id);
         cluster.cut_power(id);
@@ -172,7 +172,7 @@ fn an_address_reaches_every_member_and_survives_compaction_and_restarts() {
 fn a_new_voter_that_is_absent_remains_a_learner_until_the_request_is_repeated() {
     let mut cluster = Cluster::new(3, Limits::default());
     let add = |cluster: &mut Cluster, address: &str| {
-        let ticket = cluster.request(1, |node, it| node.add_voter(NodeId(4), address, it));
+        let ticket = cluster.request(1, |node, ticket| node.add_voter(NodeId(4), address, ticket));
         cluster.outcome(ticket)
     };
     assert_eq!(
@@ -209,8 +209,8 @@ fn a_leader_can_be_removed_after_a_transfer() {
         Ok(NodeId(2))
     );
     assert_eq!(cluster.outcome(write), Ok("a\n".into()));
-    cluster.run_until(|it| it.leads(2));
-    let removal = cluster.request(2, |node, it| node.remove(NodeId(1), it));
+    cluster.run_until(|cluster| cluster.leads(2));
+    let removal = cluster.request(2, |node, ticket| node.remove(NodeId(1), ticket));
     cluster.outcome(removal).unwrap();
     assert!(
         cluster
@@ -226,7 +226,9 @@ fn a_leader_can_be_removed_after_a_transfer() {
 fn an_overwritten_change_takes_its_address_with_it() {
     let mut cluster = Cluster::new(3, Limits::default());
     cluster.cut.insert(1);
-    let ticket = cluster.request(1, |node, it| node.add_learner(NodeId(4), "host-4", it));
+    let ticket = cluster.request(1, |node, ticket| {
+        node.add_learner(NodeId(4), "host-4", ticket)
+    });
     cluster.poll(1);
     assert_eq!(cluster.node(1).address(NodeId(4)), Some("host-4"));
     cluster.elect(2);

@@ -18,7 +18,7 @@ fn lagging(packet_bytes: usize) -> Cluster {
         },
     );
     cluster.cut.insert(3);
-    (0..10).for_each(|it| cluster.write(1, &format!("command {it}")));
+    (0..10).for_each(|number| cluster.write(1, &format!("command {number}")));
     cluster.compact(1);
     cluster.compact(2);
     cluster.cut.clear();
@@ -65,18 +65,18 @@ fn a_slow_link_carries_few_chunks_twice() {
         cluster.poll_all();
         for sent in std::mem::take(&mut cluster.in_flight) {
             if sent.packet.is_bulk() && sent.packet.message().is_none() {
-                let free = link.last().map_or(cluster.now, |it| it.0);
+                let free = link.last().map_or(cluster.now, |arrival| arrival.0);
                 let seconds = if is_chunk(&sent) { 2 } else { 0 };
                 link.push((free + Duration::from_secs(seconds), sent));
             } else {
                 cluster.deliver(&sent);
             }
         }
-        if link.first().is_some_and(|it| it.0 <= cluster.now) {
+        if link.first().is_some_and(|arrival| arrival.0 <= cluster.now) {
             cluster.deliver(&link.remove(0).1);
         }
     }
-    let chunks = cluster.sent.iter().filter(|it| is_chunk(it)).count();
+    let chunks = cluster.sent.iter().filter(|sent| is_chunk(sent)).count();
     assert!(chunks <= 20, "{chunks}");
 }
 
@@ -84,7 +84,7 @@ fn a_slow_link_carries_few_chunks_twice() {
 fn a_transfer_starts_over_after_a_leader_change_or_a_restart() {
     for restarts in [false, true] {
         let mut cluster = lagging(10);
-        while cluster.sent.iter().filter(|it| is_chunk(it)).count() < 3 {
+        while cluster.sent.iter().filter(|sent| is_chunk(sent)).count() < 3 {
             cluster.now += TICK;
             cluster.hop();
         }
@@ -96,7 +96,7 @@ fn a_transfer_starts_over_after_a_leader_change_or_a_restart() {
             cluster.elect(1);
         } else {
             cluster.node(1).transfer(Some(NodeId(2)), true).unwrap();
-            cluster.run_until(|it| it.leads(2));
+            cluster.run_until(|cluster| cluster.leads(2));
         }
         cluster.cut.clear();
         cluster.run_until(has_caught_up);
@@ -107,7 +107,7 @@ fn a_transfer_starts_over_after_a_leader_change_or_a_restart() {
 fn a_transfer_starts_over_when_the_leader_compacts_past_its_snapshot() {
     let mut cluster = lagging(10);
     let run_until_chunks = |cluster: &mut Cluster, count| {
-        while cluster.sent.iter().filter(|it| is_chunk(it)).count() < count {
+        while cluster.sent.iter().filter(|sent| is_chunk(sent)).count() < count {
             cluster.now += TICK;
             cluster.hop();
             cluster.poll_all();
@@ -132,9 +132,9 @@ fn a_snapshot_is_not_acknowledged_before_it_is_durable() {
         let mut messages = cluster
             .sent
             .iter()
-            .filter(|it| it.from == 3)
-            .filter_map(|it| it.packet.message());
-        messages.any(|it| matches!(it, Message::AppendEntriesResponse(it) if matches!(it.result, AppendResult::Matched { .. })))
+            .filter(|sent| sent.from == 3)
+            .filter_map(|sent| sent.packet.message());
+        messages.any(|message| matches!(message, Message::AppendEntriesResponse(message) if matches!(message.result, AppendResult::Matched { .. })))
     };
     cluster.run_until(has_caught_up);
     cluster.run(20 * TICK);
@@ -177,7 +177,7 @@ fn a_late_capture_keeps_the_entries_that_followed_it() {
     };
     assert_eq!(record.state(), Some(&b"a\n"[..]));
     cluster.cut_power(1);
-    cluster.run_until(|it| it.hosts[&1].state == "a\nb\n");
+    cluster.run_until(|cluster| cluster.hosts[&1].state == "a\nb\n");
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn a_state_that_may_name_a_deleted_file_is_not_sent_again() {
     let states: Vec<_> = cluster
         .sent
         .iter()
-        .filter_map(|it| it.packet.state())
+        .filter_map(|sent| sent.packet.state())
         .collect();
     assert_eq!(states, [cluster.hosts[&1].records[0].state().unwrap()]);
 }
@@ -235,7 +235,7 @@ fn a_slow_transfer_survives_several_compactions() {
     while !has_caught_up(&cluster) {
         cluster.now += TICK;
         cluster.hop();
-        let sent = cluster.sent.iter().filter(|it| is_chunk(it)).count();
+        let sent = cluster.sent.iter().filter(|sent| is_chunk(sent)).count();
         if std::mem::replace(&mut chunks, sent) < sent && sent % 3 == 0 {
             cluster.propose(1, "more");
             cluster.compact(1);

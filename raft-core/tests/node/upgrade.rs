@@ -43,7 +43,10 @@ fn write(after: u64, term: u64, commands: &[&str]) -> Write {
             entries,
             change: None,
         },
-        commands.iter().map(|it| Some(it.to_string())).collect(),
+        commands
+            .iter()
+            .map(|command| Some(command.to_string()))
+            .collect(),
     )
 }
 

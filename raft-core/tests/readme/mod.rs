@@ -95,6 +95,6 @@ fn the_step_in_the_main_readme_stores_and_sends_a_vote() {
     include!("step.rs");
     assert_eq!(disk.0.voted_for, Some(from));
     assert!(
-        matches!(network[..], [(to, Message::RequestVoteResponse(it))] if to == from && it.vote_granted)
+        matches!(network[..], [(to, Message::RequestVoteResponse(response))] if to == from && response.vote_granted)
     );
 }

@@ -52,14 +52,14 @@ impl Service {
         let sockets = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").expect("a port"));
         let addresses = sockets
             .each_ref()
-            .map(|it| it.local_addr().expect("an address"));
+            .map(|socket| socket.local_addr().expect("an address"));
         let start =
             |(index, socket)| super::member::<Sleeper>(directory, index, socket, &addresses, true);
         let mut members = Vec::from_iter(sockets.into_iter().enumerate().map(start));
         for member in &members {
             member.propose(COST).expect("a leader");
         }
-        members.sort_by_cached_key(|it| it.latest().leader == Some(it.id()));
+        members.sort_by_cached_key(|node| node.latest().leader == Some(node.id()));
         Service {
             members,
             called: (0..1).cycle(),
@@ -114,7 +114,7 @@ impl Service {
 
 impl Drop for Service {
     fn drop(&mut self) {
-        self.members.iter().for_each(|it| it.abort());
+        self.members.iter().for_each(|node| node.abort());
     }
 }
 

@@ -73,7 +73,7 @@ fn values() -> [(&'static str, Value); 7] {
     };
     let accounts: Vec<_> = pairs().map(account).collect();
     let json = serde_json::json!(accounts);
-    let addresses = (0..ITEMS).map(|it| it.to_be_bytes().into());
+    let addresses = (0..ITEMS).map(|number| number.to_be_bytes().into());
     [
         ("String", Value::Text("x".repeat(BYTES))),
         ("Vec<u8>", Value::Bytes(bytes)),
@@ -123,12 +123,12 @@ pub(super) fn measure(directory: &Path) {
     let sockets = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").expect("a port"));
     let addresses = sockets
         .each_ref()
-        .map(|it| it.local_addr().expect("an address"));
+        .map(|socket| socket.local_addr().expect("an address"));
     let start = |(index, socket)| super::member(directory, index, socket, &addresses, true);
     let mut members: Vec<_> = sockets.into_iter().enumerate().map(start).collect();
     settle(&members);
     let leader = members[0].latest().leader;
-    members.sort_by_key(|it| Some(it.id()) != leader);
+    members.sort_by_key(|node| Some(node.id()) != leader);
     println!("CPU time    command     result   snapshot  tree form");
     for (name, value) in values() {
         let plain = cost_of_snapshot_after(&members, Command::Fill(value.clone()));

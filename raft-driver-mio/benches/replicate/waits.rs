@@ -51,7 +51,7 @@ pub(super) fn measure(leader: &Member, follower: &Member) {
         });
         row(&format!("a write, and `read` on {role}"), |value| {
             write(value);
-            member.read(|it| it.0.len()).expect("a read");
+            member.read(|register| register.0.len()).expect("a read");
         });
         row(&format!("a write, and `wait` on {role}"), |value| {
             member.wait(write(value), Duration::MAX).expect("an entry");

@@ -158,11 +158,11 @@ fn main() -> Result {
     for id in IDS {
         cluster.start(folder.path(), id)?;
     }
-    let leader = cluster.until(IDS[0], |it| it.member().view().leader)?;
+    let leader = cluster.until(IDS[0], |node| node.member().view().leader)?;
     let (follower, now) = (NodeId(leader.0 % 3 + 1), cluster.now);
     cluster.member(follower)?.propose(&Command::Add(5), now)?;
-    cluster.until(leader, |it| {
-        (it.machine().state().ok()?.total == 5).then_some(())
+    cluster.until(leader, |node| {
+        (node.machine().state().ok()?.total == 5).then_some(())
     })?;
     cluster.crash(leader);
     println!("the leader has added 5, and crashes before it responds to the follower");
@@ -178,7 +178,9 @@ fn main() -> Result {
     cluster.start(folder.path(), leader)?;
     let now = cluster.now;
     cluster.member(leader)?.begin_read(now);
-    let sum = cluster.until(leader, |it| Some(it.next_read()?.1.map(|sum| sum.total)))?;
+    let sum = cluster.until(leader, |node| {
+        Some(node.next_read()?.1.map(|sum| sum.total))
+    })?;
     println!("the old leader restarts, and reads {}", sum?);
     Ok(())
 }

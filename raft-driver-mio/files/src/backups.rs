@@ -85,7 +85,7 @@ fn numbered(path: &Path, kind: &str, number: u64) -> PathBuf {
 /// keep, so that the small backups after a mistaken deletion replace each other, and not the one from before it.
 fn make_room(path: &Path, length: u64) -> io::Result<()> {
     let mut files = Vec::new();
-    for name in (1..=MAX_LARGER).map(|it| numbered(path, "larger", it)) {
+    for name in (1..=MAX_LARGER).map(|number| numbered(path, "larger", number)) {
         let found = match name.symlink_metadata() {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             found => found?,

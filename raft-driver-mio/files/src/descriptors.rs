@@ -46,7 +46,7 @@ impl Reserve {
         loop {
             let error = match call() {
                 Err(error) if is_shortage(&error) => error,
-                result => return result.map(|it| (it, refill)),
+                result => return result.map(|value| (value, refill)),
             };
             let spare = self.files().as_mut().and_then(Vec::pop);
             match spare {
@@ -58,7 +58,9 @@ impl Reserve {
     }
 
     pub(crate) fn is_in_use(&self) -> bool {
-        self.files().as_ref().is_none_or(|it| it.len() != RESERVED)
+        self.files()
+            .as_ref()
+            .is_none_or(|reserved| reserved.len() != RESERVED)
     }
 
     pub(crate) fn stop_waiting(&self) {

@@ -13,7 +13,7 @@ fn example(name: &str) -> Command {
     let test = std::env::current_exe().unwrap();
     let file = format!("examples/{name}{}", std::env::consts::EXE_SUFFIX);
     let mut paths = test.ancestors().map(|dir| dir.join(&file));
-    let path = paths.find(|it| it.exists());
+    let path = paths.find(|path| path.exists());
     Command::new(path.expect("run cargo build -p raft-files --examples"))
 }
 
@@ -32,7 +32,7 @@ fn the_manual_shows_the_loop_on_one_thread() {
     let chapter = std::fs::read_to_string(chapter).unwrap();
     let mut blocks = chapter.split("```");
     let code = blocks
-        .find_map(|it| it.strip_prefix("rust,ignore\n"))
+        .find_map(|block| block.strip_prefix("rust,ignore\n"))
         .unwrap();
     assert!(include_str!("../examples/one_thread.rs").contains(code));
 }
@@ -72,7 +72,7 @@ impl Member {
     fn read(&self) -> u64 {
         let state = self.ask("read");
         state
-            .trim_matches(|it: char| !it.is_ascii_digit())
+            .trim_matches(|character: char| !character.is_ascii_digit())
             .parse()
             .expect(&state)
     }
@@ -82,8 +82,9 @@ fn take_leader(members: &mut Vec<Member>) -> Member {
     loop {
         // A read waits for a leader.
         members[0].read();
-        let leads =
-            |it: &Member| it.ask("leader") == format!("{:?}", Some(raft_core::NodeId(it.id)));
+        let leads = |member: &Member| {
+            member.ask("leader") == format!("{:?}", Some(raft_core::NodeId(member.id)))
+        };
         if let Some(index) = members.iter().position(leads) {
             return members.remove(index);
         }

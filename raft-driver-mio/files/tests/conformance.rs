@@ -67,9 +67,9 @@ impl Dir for Wrong {
     fn list(&self, folder: &str) -> io::Result<Vec<String>> {
         let names = self.0.list(folder)?.into_iter();
         Ok(match self.1 {
-            ListsPaths => names.map(|it| format!("{folder}/{it}")).collect(),
+            ListsPaths => names.map(|name| format!("{folder}/{name}")).collect(),
             ListsOnlyFiles => names
-                .filter(|it| self.path(folder).join(it).is_file())
+                .filter(|name| self.path(folder).join(name).is_file())
                 .collect(),
             ListsOnePage => names.take(1_000).collect(),
             _ => names.collect(),

@@ -82,7 +82,7 @@ fn is_child() -> bool {
     let Ok(operation) = env::var(OPERATION) else {
         return false;
     };
-    let error = perform(&operation).err().map(|it| it.to_string());
+    let error = perform(&operation).err().map(|error| error.to_string());
     println!("\nerror: {}", error.unwrap_or_default());
     true
 }
@@ -106,7 +106,7 @@ impl Outcome {
         child.args(["--nocapture", "--exact", thread::current().name().unwrap()]);
         let output = child.env(OPERATION, operation).output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout);
-        let error = text.lines().find_map(|it| it.strip_prefix("error: "));
+        let error = text.lines().find_map(|line| line.strip_prefix("error: "));
         Outcome {
             error: error.unwrap_or_else(|| panic!("{output:?}")).to_owned(),
             content: fs::read(path.join("file")).unwrap_or_default(),
@@ -132,7 +132,7 @@ impl Outcome {
 /// Reports the test as skipped if strace is missing.
 fn lacks_strace() -> bool {
     let output = Command::new("strace").args(["-f", "true"]).output();
-    let is_missing = !output.is_ok_and(|it| it.status.success());
+    let is_missing = !output.is_ok_and(|output| output.status.success());
     if is_missing {
         testkit::skip::skip("strace");
     }
@@ -184,8 +184,11 @@ fn each_failed_call_is_reported_and_an_interrupted_write_is_repeated() {
                 );
                 continue;
             };
-            let failed = outcome.trace.lines().find(|it| it.contains("(INJECTED)"));
-            let name = failed.and_then(|it| it.split('(').next()?.rsplit(' ').next());
+            let failed = outcome
+                .trace
+                .lines()
+                .find(|line| line.contains("(INJECTED)"));
+            let name = failed.and_then(|line| line.split('(').next()?.rsplit(' ').next());
             let is_repeated = outcome.error.is_empty() && later.contains(name.unwrap());
             let is_right = match error {
                 Errno::INTR if REPEATED.contains(&operation) => is_repeated,

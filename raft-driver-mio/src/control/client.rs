@@ -110,7 +110,7 @@ impl Watch {
         // Zero would mean no timeout.
         let timeout = timeout.max(Duration::from_micros(1));
         let path = place::find(state_dir);
-        match place::with_short_path(&path, |it| send(it, request, deadline_after(timeout))) {
+        match place::with_short_path(&path, |path| send(path, request, deadline_after(timeout))) {
             Ok(stream) => Ok(Watch {
                 path,
                 stream: BufReader::new(stream),

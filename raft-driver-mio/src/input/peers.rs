@@ -27,7 +27,7 @@ pub fn identify(peers: &mut Vec<Peer>, given: Option<u64>, scales: bool) -> Opti
 
 /// The address that the peers list for a node, unless it is a host name.
 pub fn listed_address(peers: &[Peer], id: NodeId) -> Option<Listen> {
-    let mut own = peers.iter().filter(|(it, _)| *it == id);
+    let mut own = peers.iter().filter(|(listed, _)| *listed == id);
     own.find_map(|(_, address)| Listen::of_peer(address))
 }
 
@@ -76,7 +76,9 @@ fn next_in_series(peers: &[Peer], host: &str) -> Option<Peer> {
         (other.0 != id && rest.starts_with(['.', ':'])).then(|| rest.to_owned())
     };
     let first = suffix(peers.first()?)?;
-    let is_series = peers.iter().all(|it| suffix(it).as_ref() == Some(&first));
+    let is_series = peers
+        .iter()
+        .all(|peer| suffix(peer).as_ref() == Some(&first));
     let address = format!("{label}{first}").parse().ok()?;
     is_series.then_some((NodeId(id), address))
 }

@@ -38,7 +38,7 @@ pub(crate) fn fields(field: &mut Vec<String>, text: &OsStr) -> Parsed {
     field.extend(
         text.to_string_lossy()
             .split(',')
-            .map(|it| it.trim().to_owned()),
+            .map(|part| part.trim().to_owned()),
     );
     Ok(())
 }
@@ -103,7 +103,7 @@ impl Values {
         settings.trace = self
             .trace
             .as_deref()
-            .map(|it| expand(Setting::Trace, it))
+            .map(|path| expand(Setting::Trace, path))
             .transpose()?;
         settings.max_version = self.max_version;
         settings.dropped.clone_from(&self.dropped);

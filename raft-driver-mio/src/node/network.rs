@@ -54,7 +54,7 @@ impl Network {
         registry.register(&mut socket, SOCKET, Interest::READABLE)?;
         let mut socket = Socket::new(socket);
         socket.tcp = listener
-            .map(|it| Tcp::new(it, settings.listen, registry))
+            .map(|listener| Tcp::new(listener, settings.listen, registry))
             .transpose()?;
         settings.tcp = socket.tcp.is_some();
         socket.request_buffers(settings.receive_window as usize / 2);

@@ -68,7 +68,9 @@ impl Driver {
                 json!({ "ok": true, "to": to, "term": term, "stopping": stopping }).to_string()
             }
             Some(Reply::Transfer(Err(error))) => error_response(&error.to_string()),
-            Some(Reply::Compared(Ok(it))) => json!({ "ok": true, "comparison": it }).to_string(),
+            Some(Reply::Compared(Ok(compared))) => {
+                json!({ "ok": true, "comparison": compared }).to_string()
+            }
             Some(Reply::Compared(Err(error))) => error_response(&error.to_string()),
             _ => error_response(&Stopped.to_string()),
         }

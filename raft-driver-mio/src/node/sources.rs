@@ -47,7 +47,7 @@ impl Sources {
 
     /// `None` leaves the choice to the system.
     pub(super) fn choose(&self, to: SocketAddr) -> Option<SocketAddr> {
-        let scope = |it: SocketAddr| (it.is_ipv4(), it.ip().is_loopback());
+        let scope = |address: SocketAddr| (address.is_ipv4(), address.ip().is_loopback());
         let may_reach = !self.listen.ip().is_unspecified() && scope(self.listen) == scope(to);
         let choice = self.choices.get(&to).copied().unwrap_or_default();
         (may_reach

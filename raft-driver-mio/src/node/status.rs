@@ -19,7 +19,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         .log
         .iter_mut()
         .flat_map(|log| &mut log.members)
-        .filter(|it| it.id == config.id())
+        .filter(|status| status.id == config.id())
     {
         own.address
             .get_or_insert_with(|| network.listen.to_string());
@@ -28,7 +28,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
     let is_heard = |id| {
         let within = config.election_timeout() * 4;
         (network.endpoint.peers())
-            .any(|it| it.id == id && it.is_heard_within(within, now.since_start()))
+            .any(|peer| peer.id == id && peer.is_heard_within(within, now.since_start()))
     };
     let (socket, tcp) = (&network.socket, network.socket.tcp.as_ref());
     Status {
@@ -40,11 +40,11 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         tcp: tcp.is_some(),
         role: view.role,
         term: view.term,
-        leadership: view.tenure.map(|it| Leadership {
-            term: it.term,
-            predecessor_stopped: it.predecessor_stopped,
-            confirmed: it.confirmed,
-            may_start: Instant::at(it.may_start),
+        leadership: view.tenure.map(|tenure| Leadership {
+            term: tenure.term,
+            predecessor_stopped: tenure.predecessor_stopped,
+            confirmed: tenure.confirmed,
+            may_start: Instant::at(tenure.may_start),
         }),
         lost: view.lost.map(|(term, reason)| Lost {
             term,
@@ -62,15 +62,17 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         uptime_seconds: now.saturating_duration_since(started).as_secs_f64(),
         datagrams_sent: socket.sent.datagrams,
         datagrams_received: socket.received.datagrams,
-        bytes_sent: socket.sent.bytes + tcp.map_or(0, |it| it.bytes_sent),
-        bytes_received: socket.received.bytes + tcp.map_or(0, |it| it.bytes_received),
+        bytes_sent: socket.sent.bytes + tcp.map_or(0, |tcp| tcp.bytes_sent),
+        bytes_received: socket.received.bytes + tcp.map_or(0, |tcp| tcp.bytes_received),
         dropped: network.endpoint.drops().counts(),
         peers: of_peers(member, network, now),
         sync_seconds: stats.sync_seconds,
         loop_seconds: turns,
         voters: state.membership().voters().count(),
         voters_reachable: member.voters_reachable(is_heard),
-        needed_election_timeout_seconds: stats.needed_election_timeout.map(|it| it.as_secs_f64()),
+        needed_election_timeout_seconds: stats
+            .needed_election_timeout
+            .map(|timeout| timeout.as_secs_f64()),
         leader_changes: stats.leader_changes,
         elections: stats.elections,
         conditions: stats.conditions,
@@ -82,8 +84,8 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
 fn of_peers(member: &Member, network: &Network, now: Instant) -> Vec<PeerStatus> {
     // The entries are large, so growing the list step by step would cost as much as filling it.
     let mut peers = Vec::with_capacity(network.endpoint.peers().count());
-    let current = (network.endpoint.peers()).filter(|it| !member.is_former_member(it.id));
-    peers.extend(current.map(|it| of_peer(member, it, now)));
+    let current = (network.endpoint.peers()).filter(|peer| !member.is_former_member(peer.id));
+    peers.extend(current.map(|peer| of_peer(member, peer, now)));
     peers
 }
 
@@ -96,8 +98,12 @@ fn of_peer(member: &Member, peer: &Peer, now: Instant) -> PeerStatus {
         address: peer.address,
         carrier: peer.carrier,
         last_received_seconds: peer.last_received.map(seconds_since),
-        last_ack_seconds: contact.and_then(|it| it.acknowledged).map(seconds_since),
-        rtt_seconds: contact.map(|it| it.round_trips).unwrap_or_default(),
+        last_ack_seconds: contact
+            .and_then(|contact| contact.acknowledged)
+            .map(seconds_since),
+        rtt_seconds: contact
+            .map(|contact| contact.round_trips)
+            .unwrap_or_default(),
         reported: peer.report.as_ref().map(|(at, report)| Status {
             age_seconds: seconds_since(*at),
             ..report.clone().into()

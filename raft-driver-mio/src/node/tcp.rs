@@ -73,10 +73,10 @@ fn open(attempt: &mut Attempt) -> io::Result<TcpStream> {
     socket.set_nonblocking(true)?;
     // Windows rejects this while the socket is connecting.
     socket.set_tcp_nodelay(true)?;
-    from.map_or(Ok(()), |it| socket.bind(&it.into()))?;
+    from.map_or(Ok(()), |address| socket.bind(&address.into()))?;
     attempt
         .max_segment
-        .take_if(|it| limit_segments(&socket, *it).is_ok());
+        .take_if(|size| limit_segments(&socket, *size).is_ok());
     match socket.connect(&to.into()) {
         Err(error) if Errno::from_io_error(&error) != Some(CONNECTING) => Err(error),
         Ok(()) | Err(_) => Ok(TcpStream::from_std(socket.into())),
@@ -132,7 +132,11 @@ impl Tcp {
         self.is_acceptable
             || self.unread.is_some()
             || !self.failed.is_empty()
-            || self.streams.iter().flatten().any(|it| it.is_readable)
+            || self
+                .streams
+                .iter()
+                .flatten()
+                .any(|stream| stream.is_readable)
     }
 
     fn add(
@@ -203,7 +207,7 @@ impl Tcp {
         for _ in 0..self.streams.len() {
             self.turn = (self.turn + 1) % self.streams.len();
             let place = self.streams.get_mut(self.turn)?;
-            let Some(stream) = place.as_mut().filter(|it| it.is_readable) else {
+            let Some(stream) = place.as_mut().filter(|stream| stream.is_readable) else {
                 continue;
             };
             match stream.socket.read(&mut self.buffer) {
@@ -213,7 +217,7 @@ impl Tcp {
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => stream.is_readable = false,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Ok(0) | Err(_) => self.failed.extend(place.take().map(|it| it.id)),
+                Ok(0) | Err(_) => self.failed.extend(place.take().map(|stream| stream.id)),
             }
         }
         None
@@ -230,14 +234,14 @@ impl Tcp {
             max_segment,
         };
         let opened =
-            open(&mut attempt).inspect_err(|it| self.sources.learn(from, to, outcome_of(it)));
+            open(&mut attempt).inspect_err(|error| self.sources.learn(from, to, outcome_of(error)));
         let added = opened.and_then(|socket| self.add(id, socket, Some(attempt)));
         self.failed.extend(added.is_err().then_some(id));
     }
 
     pub(super) fn write(&mut self, id: Connection, bytes: &[u8]) -> usize {
         let mut streams = self.streams.iter_mut().flatten();
-        let Some(stream) = streams.find(|it| it.id == id && it.is_writable) else {
+        let Some(stream) = streams.find(|stream| stream.id == id && stream.is_writable) else {
             return 0;
         };
         let mut written = 0;
@@ -263,9 +267,14 @@ impl Tcp {
         // The listener may have been waiting for a descriptor.
         self.is_acceptable = true;
         for place in &mut self.streams {
-            let attempt = place.take_if(|it| it.id == id).and_then(|it| it.attempt);
-            if let Some(it) = attempt.filter(|it| it.began + UNREACHABLE_AFTER <= now()) {
-                self.sources.learn(it.from, it.to, Outcome::Unreachable);
+            let attempt = place
+                .take_if(|stream| stream.id == id)
+                .and_then(|stream| stream.attempt);
+            if let Some(failed) =
+                attempt.filter(|attempt| attempt.began + UNREACHABLE_AFTER <= now())
+            {
+                self.sources
+                    .learn(failed.from, failed.to, Outcome::Unreachable);
             }
         }
     }
@@ -273,7 +282,7 @@ impl Tcp {
     /// Closes all connections, for a node that is isolated.
     pub(super) fn close_all(&mut self) {
         self.unread = None;
-        (self.failed).extend(self.streams.drain(..).flatten().map(|it| it.id));
+        (self.failed).extend(self.streams.drain(..).flatten().map(|stream| stream.id));
     }
 }
 

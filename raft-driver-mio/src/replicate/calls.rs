@@ -162,7 +162,8 @@ impl<S: StateMachine> Calls<S> {
             // Results are delivered under the lock, so a result is always either in the channel or still in the caller.
             let arrived = call.result.take();
             // After a removal, the channel has this error while the caller still holds the command.
-            let arrived = arrived.filter(|it| !matches!(it, Err(CommandError::Unknown(Some(_)))));
+            let arrived =
+                arrived.filter(|result| !matches!(result, Err(CommandError::Unknown(Some(_)))));
             arrived.unwrap_or_else(|| match ending {
                 Ending::GiveUp => state.caller.give_up(call.ticket),
                 Ending::Abandon => state.abandon(call.ticket),

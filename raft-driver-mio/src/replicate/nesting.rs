@@ -28,7 +28,9 @@ std::thread_local! {
 
 /// Returns `None` in a thread that is exiting, where a destructor may still call a member.
 fn with_entered<T>(work: impl FnOnce(&mut Vec<(Scope, Access)>) -> T) -> Option<T> {
-    ENTERED.try_with(|it| work(&mut it.borrow_mut())).ok()
+    ENTERED
+        .try_with(|entered| work(&mut entered.borrow_mut()))
+        .ok()
 }
 
 /// Leaves the innermost scope, even after a panic.
@@ -47,14 +49,14 @@ impl Scope {
 
     /// Runs the application's code, for which this thread holds the lock.
     pub(super) fn enter<T>(self, access: Access, work: impl FnOnce() -> T) -> T {
-        with_entered(|it| it.push((self, access)));
+        with_entered(|entered| entered.push((self, access)));
         let _leave = Leave;
         work()
     }
 
     /// The lock that this thread holds, if it is inside this scope.
     pub(super) fn access(self) -> Option<Access> {
-        with_entered(|it| Some(it.iter().find(|(scope, _)| *scope == self)?.1))?
+        with_entered(|entered| Some(entered.iter().find(|(scope, _)| *scope == self)?.1))?
     }
 
     /// Fails unless this thread may wait for the state machine.

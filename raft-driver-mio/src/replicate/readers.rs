@@ -135,7 +135,9 @@ impl Readers {
 
     /// Accepts readers again after a removal.
     pub(super) fn rejoin(&self) {
-        self.lock().end.take_if(|it| *it == Refusal::Removed);
+        self.lock()
+            .end
+            .take_if(|refusal| *refusal == Refusal::Removed);
     }
 
     pub(super) fn stop(&self, reason: Refusal) {

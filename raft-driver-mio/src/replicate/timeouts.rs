@@ -70,7 +70,10 @@ impl Timeouts {
         let (mut state, now) = (self.state(), Instant::now());
         let count = state.timers.partition_point(|(due, _)| *due <= now);
         let expired: Vec<_> = state.timers.drain(..count).collect();
-        let next = state.timers.first().map_or(now + self.length, |it| it.0);
+        let next = state
+            .timers
+            .first()
+            .map_or(now + self.length, |timer| timer.0);
         // Unlock first, because a waker may poll its task at once.
         drop(state);
         drop(expired);

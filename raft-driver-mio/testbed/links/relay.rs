@@ -89,7 +89,11 @@ impl Relay {
     }
 
     fn deliver(&mut self, tun: &mut File, now: Duration) -> io::Result<()> {
-        while let Some(first) = self.in_flight.first_entry().filter(|it| it.key().0 <= now) {
+        while let Some(first) = self
+            .in_flight
+            .first_entry()
+            .filter(|entry| entry.key().0 <= now)
+        {
             let packet = first.remove();
             tun.write_all(&packet)?;
             if let Some((flow, payload)) = inspect(&packet) {

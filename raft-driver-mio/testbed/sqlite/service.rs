@@ -79,9 +79,9 @@ enum Request {
 fn values(row: &Row) -> rusqlite::Result<Value> {
     let value = |column| match row.get_ref_unwrap(column) {
         ValueRef::Null => Value::Null,
-        ValueRef::Integer(it) => it.into(),
-        ValueRef::Real(it) => it.into(),
-        ValueRef::Text(it) | ValueRef::Blob(it) => it.escape_ascii().to_string().into(),
+        ValueRef::Integer(number) => number.into(),
+        ValueRef::Real(number) => number.into(),
+        ValueRef::Text(bytes) | ValueRef::Blob(bytes) => bytes.escape_ascii().to_string().into(),
     };
     Ok((0..row.as_ref().column_count()).map(value).collect())
 }
@@ -109,15 +109,19 @@ fn respond(db: &Db<App>, request: Request) -> Result<Value, Error> {
             .migrate(&Vec::from_iter(scripts.iter().map(String::as_str)))?
             .into(),
         Request::Write(all) => {
-            let all = all.into_iter().map(|(sql, it)| Statement::new(&sql, it));
+            let all = all
+                .into_iter()
+                .map(|(sql, parameters)| Statement::new(&sql, parameters));
             let outcomes = db.transaction(all.collect::<Result<Vec<_>, _>>()?)?;
-            outcomes.iter().map(|it| it.changes()).collect()
+            outcomes.iter().map(|outcome| outcome.changes()).collect()
         }
         Request::Call(procedure) => db.call(procedure)?.into(),
         Request::Query(sql, params) => db.query(&sql, params, values)?.into(),
-        Request::Read(all) => {
-            db.read(|db| all.iter().map(|it| db.query_row(it, [], values)).collect())?
-        }
+        Request::Read(all) => db.read(|db| {
+            all.iter()
+                .map(|sql| db.query_row(sql, [], values))
+                .collect()
+        })?,
         Request::Hold(sql, seconds) => db.read(|db| {
             let first = db.query_row(&sql, [], values)?;
             thread::sleep(Duration::from_secs_f64(seconds));
@@ -128,7 +132,12 @@ fn respond(db: &Db<App>, request: Request) -> Result<Value, Error> {
         Request::Transfer(to) => member.transfer(Some(NodeId(to))).is_ok().into(),
         Request::Compact => json!(member.compact().map_err(io::Error::other)?.0),
         Request::Engines => db.engines()?.into_values().collect(),
-        Request::Compare => json!(member.compare().map(|it| it.members).unwrap_or_default()),
+        Request::Compare => json!(
+            member
+                .compare()
+                .map(|comparison| comparison.members)
+                .unwrap_or_default()
+        ),
         Request::Status => {
             let status = member.status().map_err(io::Error::other)?;
             json!({"ready": status.is_ready(), "leader": status.leader, "log": status.log, "conditions": status.conditions})
@@ -168,8 +177,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     } else {
         Start::Auto
     };
-    let peers = nodes.into_iter().filter(|it| it.0 != id);
-    settings.peers = peers.map(|(id, it)| (NodeId(id), it.into())).collect();
+    let peers = nodes.into_iter().filter(|node| node.0 != id);
+    settings.peers = peers
+        .map(|(id, address)| (NodeId(id), address.into()))
+        .collect();
     let db = Db::<App>::with_procedures(settings.with_start(start), config.backup.as_deref())?;
     let (listener, shared) = (UnixListener::bind(config.socket)?, db.clone());
     thread::spawn(move || {

@@ -97,7 +97,7 @@ async fn run_member(index: usize, seed: u64, dir: SimDir, history: Rc<RefCell<Hi
     let address = |index: usize| format!("{}:{PORT}", HOSTS[index]);
     let config = Config::new(NodeId(index as u64), Options::default())?;
     let mut settings = Settings::new("list", config, Start::Auto);
-    settings.peers = ALL.map(|it| (NodeId(it as u64), address(it))).into();
+    settings.peers = ALL.map(|host| (NodeId(host as u64), address(host))).into();
     settings.limits.log = 32 << 10;
     let listener = net::TcpListener::bind(("0.0.0.0", PORT)).await?;
     let mut transport = Transport::new(&settings, address(index), listener);
@@ -181,7 +181,7 @@ impl Cluster {
             let deadline = self.sim.elapsed() + PATIENCE;
             while hosts
                 .iter()
-                .any(|it| self.history.borrow().rounds[*it] == before[*it])
+                .any(|host| self.history.borrow().rounds[*host] == before[*host])
             {
                 assert!(self.sim.elapsed() < deadline, "a client has stalled");
                 self.sim.step().expect("no member stops");

@@ -133,7 +133,7 @@ where
     C: FnMut(&History) + Send,
 {
     let (history, done) = (History::default(), AtomicBool::new(false));
-    let nodes: Vec<Handle> = members.iter().map(|it| it.node().clone()).collect();
+    let nodes: Vec<Handle> = members.iter().map(|node| node.node().clone()).collect();
     std::thread::scope(|scope| {
         let _done = Done(&done);
         for (writer, reader) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)].repeat(2) {

@@ -75,7 +75,7 @@ pub fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
             found.extend(
                 files(&path)
                     .into_iter()
-                    .map(|(inner, it)| (name.join(inner), it)),
+                    .map(|(inner, content)| (name.join(inner), content)),
             );
         } else if path.is_file() {
             found.insert(name, std::fs::read(path).expect("a file"));

@@ -5,7 +5,7 @@ use quickcheck::{Gen, QuickCheck, Testable};
 /// Checks a property for so many inputs, whose collections have up to `size` items.
 pub fn check(tests: u64, size: usize, property: impl Testable) {
     let seed = std::env::var("QUICKCHECK_SEED")
-        .map_or(1, |it| it.parse().expect("QUICKCHECK_SEED is a number"));
+        .map_or(1, |seed| seed.parse().expect("QUICKCHECK_SEED is a number"));
     println!("QUICKCHECK_SEED={seed}");
     QuickCheck::new()
         .rng(Gen::from_size_and_seed(size, seed))

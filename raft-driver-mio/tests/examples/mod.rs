@@ -152,7 +152,7 @@ fn open(place: &mut Place) -> database::Visits {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn the_example_keeps_the_rules_of_a_database_in_ci() {
-    let visit = |it: &mut raft_driver_sim::Random| Visit(format!("page {}", it.below(5)));
+    let visit = |random: &mut raft_driver_sim::Random| Visit(format!("page {}", random.below(5)));
     raft_driver_sim::check_database(open, visit, 0..1).expect("no broken rule");
 }
 
@@ -186,7 +186,7 @@ fn a_member_keeps_no_copy_of_its_database() {
     let sizes = |folder| {
         let files = dir.join(folder).read_dir().expect("a folder").flatten();
         files
-            .filter_map(|it| Some(it.metadata().ok()?.len()))
+            .filter_map(|entry| Some(entry.metadata().ok()?.len()))
             .collect::<Vec<_>>()
     };
     let mut pages = (0..).map(|page| Visit(format!("{page:0PAGE$}")));

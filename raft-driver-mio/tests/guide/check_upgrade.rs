@@ -13,7 +13,7 @@ fn version_2_can_run_beside_version_1() {
         }
     })
     .invariant("all names are in lower case", |visits| {
-        visits.pages.keys().all(|it| *it == it.to_lowercase())
+        visits.pages.keys().all(|page| *page == page.to_lowercase())
     });
     let coverage = new.run_upgrade_from(&old).unwrap();
     assert!(coverage.without_effect().is_empty(), "{coverage}");

@@ -27,7 +27,8 @@ async fn events_after(
     node: &Replicated<Feed>,
     cursor: u64,
 ) -> Result<Vec<(u64, String)>, Box<dyn Error>> {
-    let later = |feed: &Feed| Vec::from_iter(feed.0.iter().filter(|it| it.0 > cursor).cloned());
+    let later =
+        |feed: &Feed| Vec::from_iter(feed.0.iter().filter(|event| event.0 > cursor).cloned());
     loop {
         // In this order, no entry can slip between the look and the wait.
         let seen = node.applied();

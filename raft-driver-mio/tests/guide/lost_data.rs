@@ -24,7 +24,7 @@ impl StateMachine for Renamed {
         *self
             .counts
             .entry(page)
-            .and_modify(|it| *it += 1)
+            .and_modify(|count| *count += 1)
             .or_insert(1)
     }
 }
@@ -85,7 +85,7 @@ fn a_release_that_would_lose_a_field_changes_no_file_unless_the_loss_is_declared
 #[test]
 fn a_restore_that_would_lose_a_field_bootstraps_nothing() {
     let root = directory();
-    let [dir, backup, new] = ["dir", "backup", "new"].map(|it| root.path().join(it));
+    let [dir, backup, new] = ["dir", "backup", "new"].map(|name| root.path().join(name));
     let old = replicate(settings(&dir), Original::default()).unwrap();
     assert_eq!(old.propose(visit()), Ok(1));
     old.backup(&backup).unwrap();
@@ -112,8 +112,9 @@ fn without_the_last_state_the_previous_release_rebuilds_everything_from_the_log(
 
     let last_state = dir.join("last-state");
     assert!(
-        replicate(settings(&dir), Original::default()).is_err_and(|it| {
-            it.to_string().contains("last-state") && it.to_string().contains("move this file away")
+        replicate(settings(&dir), Original::default()).is_err_and(|error| {
+            error.to_string().contains("last-state")
+                && error.to_string().contains("move this file away")
         })
     );
     std::fs::rename(last_state, root.path().join("last-state")).unwrap();

@@ -81,7 +81,7 @@ fn the_guide_names_the_dependencies_of_its_code() {
     let manifest = include_str!("../../Cargo.toml");
     let subscriber = manifest
         .lines()
-        .find(|it| it.starts_with("tracing-subscriber"));
+        .find(|line| line.starts_with("tracing-subscriber"));
     assert!(GUIDE.contains(subscriber.expect("the dependency")));
 }
 
@@ -132,7 +132,7 @@ fn a_receipt_is_sent_again_with_the_same_key_after_its_sender_has_crashed() {
         })
     });
     assert!(
-        received.len() >= 2 && received.iter().all(|it| *it == received[0]),
+        received.len() >= 2 && received.iter().all(|other| *other == received[0]),
         "{received:?}"
     );
 }
@@ -148,11 +148,14 @@ fn three_nodes_grow_to_five_which_survive_the_loss_of_two() {
     assert_eq!(old[0].propose(order()), Ok(1));
 
     let sockets = [4, 5, 6].map(|id| (NodeId(id), UdpSocket::bind("127.0.0.1:0").expect("a port")));
-    let mut all: Vec<_> = old.iter().map(|it| (it.id(), it.local_address())).collect();
+    let mut all: Vec<_> = old
+        .iter()
+        .map(|node| (node.id(), node.local_address()))
+        .collect();
     all.extend(
         sockets
             .iter()
-            .map(|(id, it)| (*id, it.local_addr().expect("an address"))),
+            .map(|(id, socket)| (*id, socket.local_addr().expect("an address"))),
     );
     let [fourth, fifth, _sixth] = sockets;
     let new = [fourth, fifth].map(|(id, socket)| {
@@ -193,5 +196,8 @@ fn a_backup_after_a_mistaken_deletion_leaves_the_earlier_one() {
     shop.propose(Command::Sent { key }).expect("a result");
     back_up(&shop, dir.path()).expect("a backup");
     let restored = raft_driver_mio::restore(settings("new"), Shop::default(), good);
-    assert_eq!(restored.expect("a node").read(|it| it.outbox.len()), Ok(1));
+    assert_eq!(
+        restored.expect("a node").read(|state| state.outbox.len()),
+        Ok(1)
+    );
 }

@@ -63,7 +63,9 @@ fn a_claim_ends_by_itself() {
             second.propose(take(2, Duration::from_millis(300))),
             Ok(true)
         );
-        wait_until("the claim has ended", || second.peek(|it| it.0.len() == 1));
+        wait_until("the claim has ended", || {
+            second.peek(|state| state.0.len() == 1)
+        });
     });
 }
 

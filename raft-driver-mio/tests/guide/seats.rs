@@ -33,7 +33,7 @@ impl StateMachine for Hall {
 
     fn apply(&mut self, command: Command, at: &At) -> Option<u64> {
         self.holds.retain(|_, (_, end)| *end > at.time);
-        let is_held = |seat| self.holds.values().any(|it| it.0 == seat);
+        let is_held = |seat| self.holds.values().any(|hold| hold.0 == seat);
         let is_free = |seat| !is_held(seat) && !self.booked.contains(&seat);
         match command {
             Command::Hold { seat, token } if is_free(seat) && !self.holds.contains_key(&token) => {
@@ -49,6 +49,9 @@ impl StateMachine for Hall {
     }
 
     fn alarm(&self) -> Option<(Duration, Command)> {
-        Some((self.holds.values().map(|it| it.1).min()?, Command::Expire))
+        Some((
+            self.holds.values().map(|hold| hold.1).min()?,
+            Command::Expire,
+        ))
     }
 }

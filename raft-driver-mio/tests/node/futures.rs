@@ -56,7 +56,7 @@ fn assert_is_abandoned(was_leader: bool, call: impl FnOnce(&Replicated<Visits>))
     for (count, member) in (1..).zip(&members) {
         assert_eq!(block_on(member.propose_async("new".to_owned())), Ok(count));
     }
-    members.sort_by_cached_key(|it| it.lease().is_some() != was_leader);
+    members.sort_by_cached_key(|node| node.lease().is_some() != was_leader);
     let (cut, other) = (&members[0], &members[1]);
     cut.isolate(true).expect("a running node");
     wait_until("it has no leader", || cut.latest().leader.is_none());
@@ -193,7 +193,11 @@ where
         drop(impatient);
         Vec::from_iter((0..100).map(|_| Task::pending(call("home".to_owned()))))
     });
-    let counts = Vec::from_iter(tasks.into_iter().map(|it| it.result().expect("a result")));
+    let counts = Vec::from_iter(
+        tasks
+            .into_iter()
+            .map(|task| task.result().expect("a result")),
+    );
     counts.is_sorted()
 }
 
@@ -204,9 +208,9 @@ fn only_async_commands_lose_their_order_in_an_overload() {
     let member = replicate(settings, Visits::default()).expect("a member");
     member.propose("home".to_owned()).expect("a result");
     let mut wait = Duration::from_millis(50);
-    assert!(run_in_order(&member, wait, |it| member.proposal(it)));
+    assert!(run_in_order(&member, wait, |command| member.proposal(command)));
     // On a slow machine, the calls outlast a short timeout, and then count as patient.
-    while run_in_order(&member, wait, |it| member.propose_async(it)) {
+    while run_in_order(&member, wait, |command| member.propose_async(command)) {
         assert!(wait < PATIENCE);
         wait *= 2;
     }
@@ -315,7 +319,10 @@ fn tasks_are_woken_for_leadership_a_read_and_a_change() {
     }
     second.abort();
     block_on(first.leadership_ended(leadership.term));
-    assert_ne!(first.leadership().map(|it| it.term), Some(leadership.term));
+    assert_ne!(
+        first.leadership().map(|leadership| leadership.term),
+        Some(leadership.term)
+    );
 }
 
 #[test]

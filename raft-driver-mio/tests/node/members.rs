@@ -50,7 +50,11 @@ fn begin(mut change: PendingChange) -> PendingChange {
 /// The id of each member that a node knows, and whether it votes.
 fn roles(member: &Replicated<Visits>) -> Vec<(u64, bool)> {
     let log = member.status().expect("a running node").log.expect("a log");
-    let mut roles: Vec<_> = log.members.iter().map(|it| (it.id.0, it.votes)).collect();
+    let mut roles: Vec<_> = log
+        .members
+        .iter()
+        .map(|status| (status.id.0, status.votes))
+        .collect();
     roles.sort_unstable();
     roles
 }
@@ -59,7 +63,7 @@ fn roles(member: &Replicated<Visits>) -> Vec<(u64, bool)> {
 fn leader_and_follower(members: &[Replicated<Visits>]) -> [&Replicated<Visits>; 2] {
     assert_eq!(members[0].propose("home".to_owned()), Ok(1));
     let leader = wait_for("there is a leader", || {
-        members.iter().position(|it| it.leadership().is_some())
+        members.iter().position(|node| node.leadership().is_some())
     });
     [&members[leader], &members[(leader + 1) % members.len()]]
 }
@@ -119,8 +123,8 @@ fn a_member_joins_and_another_leaves() {
     let voters: Vec<_> = log
         .members
         .iter()
-        .filter(|it| it.votes)
-        .map(|it| it.id)
+        .filter(|status| status.votes)
+        .map(|status| status.id)
         .collect();
     assert_eq!(voters.len(), 3);
     assert!(!voters.contains(&leader) && voters.contains(&NodeId(4)));
@@ -159,7 +163,7 @@ fn a_removed_member_that_is_added_again_serves_clients_without_a_restart() {
     });
     finish(add());
     wait_until("it serves reads", || {
-        fourth.read(|it| it.0["home"]) == Ok(1)
+        fourth.read(|visits| visits.0["home"]) == Ok(1)
     });
     assert_eq!(fourth.propose("home".to_owned()), Ok(2));
 }
@@ -285,8 +289,8 @@ fn a_read_replica_that_has_just_stopped_is_not_promoted() {
     let change = begin(leader.promote_member(NodeId(4)));
     wait_until("the leader itself no longer takes it for caught up", || {
         let peers = leader.status().expect("a running node").peers;
-        let silence = peers.iter().find(|it| it.id == NodeId(4));
-        let silence = silence.and_then(|it| it.last_received_seconds);
+        let silence = peers.iter().find(|peer| peer.id == NodeId(4));
+        let silence = silence.and_then(|peer| peer.last_received_seconds);
         silence > Some(2.0 * leader.config().election_timeout().as_secs_f64())
     });
     wait_until("it says what it waits for", || {

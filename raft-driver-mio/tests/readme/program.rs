@@ -22,7 +22,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Applied exactly once, after a majority has it on disk.
         let count = visits.propose(visit).inspect_err(|_| show_cause())?;
         // Reads are linearizable.
-        let pages = visits.read(|it| it.pages.len());
+        let pages = visits.read(|visits| visits.pages.len());
         let pages = pages.inspect_err(|_| show_cause())?;
         println!("visit {count}, {pages} pages");
     }

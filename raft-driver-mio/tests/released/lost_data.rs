@@ -113,7 +113,7 @@ fn kept_files_stay_untouched() {
 #[test]
 fn kept_files_bring_the_data_back() {
     let (root, dir) = unpack("kept");
-    let [backup, new] = ["backup", "new"].map(|it| root.path().join(it));
+    let [backup, new] = ["backup", "new"].map(|name| root.path().join(name));
     let history = History::open(kept(&dir).0).expect("a complete copy");
     let end = LogIndex(history.last().index.0 + 1);
     let replay = history.replay(Shop::default(), end).expect("a replay");

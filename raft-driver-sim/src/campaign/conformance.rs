@@ -43,7 +43,7 @@ fn finish(mut world: World, mut random: Random) -> Result<Counts, Violation> {
     }
     Ok(world
         .conformance()
-        .map(|it| it.counts())
+        .map(|conformance| conformance.counts())
         .unwrap_or_default())
 }
 
@@ -57,10 +57,12 @@ pub fn sample(seed: u64, actions: u64) -> Result<Vec<String>, Violation> {
     if let Some(checker) = world.conformance() {
         checker.start_sample(Random::new(seed, Stream::Walk { stint: 0 }));
     }
-    while (world.conformance()).is_some_and(|it| it.counts().actions < actions) {
+    while (world.conformance()).is_some_and(|conformance| conformance.counts().actions < actions) {
         operate(&mut world, &mut random)?;
     }
-    let lines = world.conformance().map_or(&[][..], |it| it.sample());
+    let lines = world
+        .conformance()
+        .map_or(&[][..], |conformance| conformance.sample());
     Ok(lines.iter().map(ToString::to_string).collect())
 }
 
@@ -97,7 +99,7 @@ fn cluster(seed: u64) -> (World, Random) {
 }
 
 fn leaders(world: &World) -> impl Iterator<Item = NodeId> {
-    let leads = |it: &NodeId| world.role(*it).map(|it| it.kind()) == Some(RoleKind::Leader);
+    let leads = |id: &NodeId| world.role(*id).map(|role| role.kind()) == Some(RoleKind::Leader);
     world.node_ids().filter(leads)
 }
 
@@ -105,7 +107,7 @@ fn leaders(world: &World) -> impl Iterator<Item = NodeId> {
 fn operate(world: &mut World, random: &mut Random) -> Result<(), Violation> {
     let elections = world.stats().leaderships;
     let until = world.now() + T / 20 * random.below(10) as u32;
-    let is_elected = world.run_until_or(until, |it| it.stats().leaderships > elections)?;
+    let is_elected = world.run_until_or(until, |world| world.stats().leaderships > elections)?;
     let nodes = world.node_ids().count() as u64;
     let (node, other) = (NodeId(random.below(nodes)), NodeId(random.below(nodes)));
     let leader = random.pick(leaders(world)).unwrap_or(node);
@@ -149,7 +151,7 @@ fn inject(
         // An entry and a change that only a minority receives.
         6..9 => {
             let minority = [leader, target];
-            let others = Vec::from_iter(world.node_ids().filter(|it| !minority.contains(it)));
+            let others = Vec::from_iter(world.node_ids().filter(|id| !minority.contains(id)));
             world.partition(&[&minority, &others]);
             _ = world.propose_next(leader, 1);
             world.change_members(leader, change(world, random, leader, node));
@@ -175,8 +177,9 @@ fn inject(
 /// A change that fits the leader's configuration. Members are removed less often than others are added, so that most clusters stay large.
 fn change(world: &World, random: &mut Random, leader: NodeId, node: NodeId) -> Change {
     let members = world.state(leader).map(|state| state.membership());
-    let is_voter = |id| members.and_then(|it| Some(it.is_voter(it.slot_of(id)?)));
-    let outsider = random.pick(world.node_ids().filter(|it| is_voter(*it) != Some(true)));
+    let is_voter =
+        |id| members.and_then(|membership| Some(membership.is_voter(membership.slot_of(id)?)));
+    let outsider = random.pick(world.node_ids().filter(|id| is_voter(*id) != Some(true)));
     match outsider.filter(|_| random.below(4) > 0) {
         Some(id) if is_voter(id).is_some() => Change::Promote(id),
         Some(id) => Change::AddLearner(id),

@@ -73,7 +73,9 @@ pub(crate) fn majority(
         Leadership::RoundStarted { .. } | Leadership::Lost { .. } => true,
     };
     let voters = members.voters().map(|id| id.0 as usize);
-    let backing = voters.clone().filter(|it| *it == index || counts(*it));
+    let backing = voters
+        .clone()
+        .filter(|voter| *voter == index || counts(*voter));
     let backing = backing.count();
     let all = voters.count();
     if backing <= all / 2 {

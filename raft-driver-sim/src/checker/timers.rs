@@ -183,7 +183,9 @@ fn may_campaign_later(step: &Step<'_>) -> bool {
 /// Whether the step starts a leadership transfer while the application may still be running under the lease.
 fn transfers_unstopped(step: &Step<'_>) -> bool {
     let takes_lease = matches!(step.state.role(), Role::Leader(leader) if leader.takes_lease);
-    let unstopped = step.begins_transfer().is_some_and(|it| !it.stopped);
+    let unstopped = step
+        .begins_transfer()
+        .is_some_and(|transfer| !transfer.stopped);
     unstopped && takes_lease && step.config.lease().is_some()
 }
 

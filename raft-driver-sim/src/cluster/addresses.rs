@@ -69,7 +69,10 @@ impl Addresses {
     }
 
     pub(super) fn machine_at(&self, address: SocketAddr) -> Option<NodeId> {
-        let index = self.current.iter().position(|it| it.ip() == address.ip())?;
+        let index = self
+            .current
+            .iter()
+            .position(|known| known.ip() == address.ip())?;
         Some(NodeId(index as u64))
     }
 
@@ -83,8 +86,11 @@ impl Addresses {
     }
 
     fn as_seen_by(&self, machine: NodeId, node: NodeId, now: Time) -> SocketAddr {
-        let cached = self.cached.get(&(machine, node)).filter(|it| now < it.1);
-        cached.map_or(self.of(node), |it| it.0)
+        let cached = self
+            .cached
+            .get(&(machine, node))
+            .filter(|cached| now < cached.1);
+        cached.map_or(self.of(node), |cached| cached.0)
     }
 
     /// Makes a machine keep the address that it now has for a name. With `None`, it keeps it even through [`flush`](Self::flush).

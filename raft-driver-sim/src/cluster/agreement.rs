@@ -83,8 +83,11 @@ impl Agreement {
         self.disks.insert(disk);
         self.check_leader_is_complete(node, state)?;
         // A member that starts over as a new disk begins with an empty log.
-        let compared = self.compared.get(&node).filter(|it| it.0 == disk);
-        let after = compared.map_or(LogIndex(0), |it| it.1);
+        let compared = self
+            .compared
+            .get(&node)
+            .filter(|compared| compared.0 == disk);
+        let after = compared.map_or(LogIndex(0), |compared| compared.1);
         let (Some((through, record)), Some(log)) = (member.committed_record(after), state.log())
         else {
             return Ok(());

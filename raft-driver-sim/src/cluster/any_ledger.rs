@@ -77,7 +77,7 @@ impl AnyLedger {
         cluster.compare_by(|replica| Ok(digest(replica)));
         cluster.check_replay = Some(super::replays::check_replay);
         cluster.lacks_data =
-            |it| matches!(it, AnyLedger::InMemory(state, ..) if state.has_lost_field);
+            |ledger| matches!(ledger, AnyLedger::InMemory(state, ..) if state.has_lost_field);
         Ok(cluster)
     }
 

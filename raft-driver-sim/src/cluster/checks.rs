@@ -48,8 +48,8 @@ impl Hosts<'_> {
             .iter()
             .skip(self.setup.founders + self.setup.spares);
         others
-            .filter(|it| it.view.is_some() && it.placement.may_count())
-            .any(|it| it.settings.config.id() == id)
+            .filter(|host| host.view.is_some() && host.placement.may_count())
+            .any(|host| host.settings.config.id() == id)
     }
 
     /// Why a member cannot know whether it is ready.
@@ -95,7 +95,8 @@ impl Hosts<'_> {
     }
 
     pub(super) fn has_lease(&self, node: NodeId) -> bool {
-        self.view(node)
-            .is_some_and(|it| it.lease.is_some() && it.lease_at(self.local_time(node)).is_some())
+        self.view(node).is_some_and(|view| {
+            view.lease.is_some() && view.lease_at(self.local_time(node)).is_some()
+        })
     }
 }

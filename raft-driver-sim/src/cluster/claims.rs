@@ -18,7 +18,7 @@ const PLACEHOLDER_MAGIC: &[u8] = b"raftgap1";
 /// Whether a checkpoint from this lane takes the place of a damaged export. It claims no state, but marks the database as missing.
 pub(super) fn replaces_rejected_export(member: &Member, lane: Lane) -> bool {
     let (names, bits) = member.markers();
-    let bit = names.iter().position(|it| *it == "ExportRejected");
+    let bit = names.iter().position(|name| *name == "ExportRejected");
     lane == Lane::Transfer && bit.is_some_and(|bit| bits >> bit & 1 == 1)
 }
 
@@ -38,7 +38,7 @@ impl Hosts<'_> {
             return;
         }
         let stored = self.stored_counter(node, None);
-        if stored.is_none_or(|it| it.0 != disk || it.1 < counter) {
+        if stored.is_none_or(|stored| stored.0 != disk || stored.1 < counter) {
             let text =
                 format!("node {node} announces counter {counter}, and has synced {stored:?}");
             self.fail(Promise::Durable, text);
@@ -54,18 +54,20 @@ impl Hosts<'_> {
         };
         let is_placeholder = |name: &String| {
             let content = self.disk(node).stable_content(name);
-            content.is_some_and(|it| it.starts_with(PLACEHOLDER_MAGIC))
+            content.is_some_and(|content| content.starts_with(PLACEHOLDER_MAGIC))
         };
         let names = self.disk(node).files_created_after(files_before);
         names
             .iter()
-            .filter(|it| !is_placeholder(it))
+            .filter(|name| !is_placeholder(name))
             .find_map(index)
     }
 
     /// A checkpoint or an export of a database lets its member delete the entries up to `claimed`.
     pub(super) fn check_checkpoint(&mut self, node: NodeId, claimed: LogIndex, applied: LogIndex) {
-        let unsynced = self.disk(node).with_database(|it| it.first_unsynced());
+        let unsynced = self
+            .disk(node)
+            .with_database(|stored| stored.first_unsynced());
         let missing = match unsynced {
             _ if applied < claimed => format!("has applied only entry {applied}"),
             Some(index) if index <= claimed => format!("has not synced entry {index}"),

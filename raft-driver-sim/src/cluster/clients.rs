@@ -63,14 +63,22 @@ impl Clients {
 
     /// A node on which a command or a read still waits.
     pub(crate) fn waiting(&self) -> Option<NodeId> {
-        let waits = |it: &Client| !it.commands.is_empty() || !it.reads.is_empty();
-        self.by_node.iter().find(|it| waits(it.1)).map(|it| *it.0)
+        let waits = |client: &Client| !client.commands.is_empty() || !client.reads.is_empty();
+        self.by_node
+            .iter()
+            .find(|entry| waits(entry.1))
+            .map(|entry| *entry.0)
     }
 
     /// Whether a command with this number or a later one waits on a node.
     pub(crate) fn waits_on(&self, node: NodeId, first: usize) -> bool {
         let client = self.by_node.get(&node);
-        client.is_some_and(|it| it.commands.values().any(|it| it.number >= first))
+        client.is_some_and(|client| {
+            client
+                .commands
+                .values()
+                .any(|command| command.number >= first)
+        })
     }
 
     pub(crate) fn submit<S: Storage>(
@@ -138,7 +146,7 @@ impl Clients {
                     if client.acknowledged > Some(ticket)
                         && !command
                             .exemption
-                            .is_some_and(|it| cluster.exempts(it, true))
+                            .is_some_and(|exemption| cluster.exempts(exemption, true))
                     {
                         let text = format!(
                             "command {} has its result after a later one",
@@ -173,7 +181,7 @@ impl Clients {
         let applied = member.machine().replica().applied().index;
         self.applied = self.applied.max(applied);
         let state = member.machine().state();
-        self.has_alarms |= state.is_ok_and(|it| it.alarm().is_some());
+        self.has_alarms |= state.is_ok_and(|state| state.alarm().is_some());
         let reads = &mut self.by_node.entry(node).or_default().reads;
         while let Some(&(token, needed)) = reads.front()
             && let Some(result) = member.read(token)
@@ -194,8 +202,8 @@ impl Clients {
     fn acknowledge(&mut self, command: &Command, result: &[u8]) -> Result<(), Broken> {
         let (results, overtaken) = (self.history.results(), &self.history.overtaken);
         let candidates = (command.applied_before..results.len())
-            .filter(|it| !self.matched.contains(it) && results[*it] == result);
-        let best = candidates.min_by_key(|it| overtaken.contains(it));
+            .filter(|index| !self.matched.contains(index) && results[*index] == result);
+        let best = candidates.min_by_key(|index| overtaken.contains(index));
         let Some(position) = best else {
             let text = format!("command {} has the result of another one", command.number);
             return Err((Promise::Linearizable, text));

@@ -156,7 +156,9 @@ impl Stored {
     /// Loses the commits since the last sync. If `random` is given, some of the earlier ones survive.
     pub(super) fn cut_power(&mut self, random: Option<&mut Random>) {
         let count = self.unsynced.len() as u64;
-        let kept = random.filter(|_| count > 0).map(|it| it.below(count + 1));
+        let kept = random
+            .filter(|_| count > 0)
+            .map(|random| random.below(count + 1));
         self.unsynced.truncate(kept.unwrap_or(0) as usize);
         self.sync();
     }
@@ -180,7 +182,7 @@ pub(super) struct SimDatabase {
 
 impl SimDatabase {
     pub(super) fn open(dir: &SimDir, node: NodeId, has_size_hint: bool) -> SimDatabase {
-        let committed = dir.with_database(|it| it.committed());
+        let committed = dir.with_database(|stored| stored.committed());
         let database = SimDatabase {
             dir: dir.clone(),
             node,
@@ -221,7 +223,8 @@ impl SimDatabase {
     }
 
     fn store(&self, commit: Commit) {
-        self.dir.with_database(|it| it.unsynced.push(commit));
+        self.dir
+            .with_database(|stored| stored.unsynced.push(commit));
     }
 }
 
@@ -242,7 +245,7 @@ impl Database for SimDatabase {
         if progress
             .values()
             .flatten()
-            .any(|it| it.len() > self.max_record)
+            .any(|record| record.len() > self.max_record)
         {
             return Err(io::Error::other("a progress record is too long"));
         }
@@ -301,7 +304,7 @@ impl Database for SimDatabase {
         export.read_to_end(&mut bytes)?;
         if self
             .dir
-            .with_database(|it| std::mem::take(&mut it.rejects_import))
+            .with_database(|stored| std::mem::take(&mut stored.rejects_import))
             || bytes == GARBAGE
         {
             let damage = DamagedExport("a page is unreadable".to_owned());

@@ -30,10 +30,14 @@ pub(super) fn check_report(node: NodeId, log: &LogStatus) -> Result<(), String> 
         return Ok(());
     };
     for member in &comparison.members {
-        if member.result == Compared::Differs && member.fingerprint.is_none_or(|it| it & 1 == 0) {
+        if member.result == Compared::Differs
+            && member
+                .fingerprint
+                .is_none_or(|fingerprint| fingerprint & 1 == 0)
+        {
             return Err(format!("node {node} has a false report: {comparison:?}"));
         }
-        let is_member = log.members.iter().any(|it| it.id == member.id);
+        let is_member = log.members.iter().any(|status| status.id == member.id);
         if member.result == Compared::Differs && is_member && !log.differing.contains(&member.id) {
             return Err(format!("node {node} does not report {comparison:?}"));
         }

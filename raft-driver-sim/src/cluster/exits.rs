@@ -59,7 +59,7 @@ impl Exit {
             _ => self.state_or_log_error(),
         };
         let kinds = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
-        error.is_some_and(|it| kinds.contains(&it.kind()))
+        error.is_some_and(|error| kinds.contains(&error.kind()))
     }
 }
 
@@ -91,7 +91,7 @@ impl Hosts<'_> {
         // An error about the log or a snapshot may name only the folder, from which the file may have been set aside.
         let is_named = |file: &String| {
             let mut parts = file.trim_start_matches("aside/damaged/").split(['/', '.']);
-            parts.next().is_some_and(|it| text.contains(it))
+            parts.next().is_some_and(|part| text.contains(part))
         };
         let can_heal = host.settings.start == Start::Auto && !host.settings.peers.is_empty();
         let is_snapshot = |file: &String| file.starts_with("snapshots/");
@@ -105,7 +105,9 @@ impl Hosts<'_> {
             {
                 Some(Exemption::StrayRefused)
             }
-            _ if refuses_database(text) && disk.with_database(|it| it.origin()) != Origin::Own => {
+            _ if refuses_database(text)
+                && disk.with_database(|stored| stored.origin()) != Origin::Own =>
+            {
                 Some(Exemption::ForeignDatabase)
             }
             _ if exit.has_lost_field() && host.settings.dropped.is_empty() => {

@@ -38,8 +38,8 @@ fn is_part_of_election(message: Message, member: &Member) -> bool {
         // A follower only probes its leader with it.
         Message::RequestPreVote(_) => !member.state().in_part_one(),
         Message::RequestVote(_) => true,
-        Message::RequestPreVoteResponse(it) => it.vote_granted,
-        Message::RequestVoteResponse(it) => it.vote_granted,
+        Message::RequestPreVoteResponse(response) => response.vote_granted,
+        Message::RequestVoteResponse(response) => response.vote_granted,
         _ => false,
     }
 }

@@ -58,7 +58,7 @@ impl Health {
     /// A new process applies its log again.
     pub(super) fn started(&mut self, node: NodeId) {
         self.nodes.remove(&node);
-        for (_, lowest) in self.nodes.values_mut().flat_map(|it| &mut it.led) {
+        for (_, lowest) in self.nodes.values_mut().flat_map(|node| &mut node.led) {
             lowest.remove(&node);
         }
     }
@@ -108,7 +108,7 @@ impl Health {
 
     fn follow(&mut self, now: Time, node: NodeId, member: &Member) {
         let (state, disk) = (member.state(), member.disk().unwrap_or_default());
-        if self.nodes.get(&node).is_some_and(|it| it.disk != disk) {
+        if self.nodes.get(&node).is_some_and(|node| node.disk != disk) {
             self.started(node);
         }
         let own = self.nodes.entry(node).or_default();
@@ -118,9 +118,10 @@ impl Health {
             self.resumed.insert(node, now);
         }
         let term = state.current_term();
-        if matches!(state.role(), Role::Leader(_)) && own.led.as_ref().is_none_or(|it| it.0 != term)
+        if matches!(state.role(), Role::Leader(_))
+            && own.led.as_ref().is_none_or(|led| led.0 != term)
         {
-            let applied = |(id, it): (&NodeId, &Node)| (*id, it.applied);
+            let applied = |(id, node): (&NodeId, &Node)| (*id, node.applied);
             // Nothing is known about a term that began while this node was not followed.
             let nodes = self.nodes.iter().filter(|_| previous_turn.is_some());
             let lowest = nodes.map(applied).collect();
@@ -154,7 +155,7 @@ impl Health {
     ) -> Result<(), String> {
         let (id, limit) = (member.settings().config.id(), max_staleness(member));
         let is_old = |time: Time| now.since(time) > limit;
-        while self.commits.get(1).is_some_and(|it| is_old(it.0)) {
+        while self.commits.get(1).is_some_and(|commit| is_old(commit.0)) {
             self.commits.pop_front();
         }
         let is_ready = member.view().leader.is_some() && log.is_ready(id);
@@ -163,10 +164,10 @@ impl Health {
                 "node {id} says that it is ready, but refuses its clients"
             ));
         }
-        let mut voters = log.members.iter().filter(|it| it.votes);
+        let mut voters = log.members.iter().filter(|status| status.votes);
         let may_lag = matches!(member.state().role(), Role::Leader(_))
             && !is_old(self.nodes[&id].applied_at)
-            && voters.all(|it| it.caught_up == Some(false));
+            && voters.all(|status| status.caught_up == Some(false));
         match self.commits.front() {
             Some(&(time, commit))
                 if is_ready && !may_lag && is_old(time) && log.applied < commit =>

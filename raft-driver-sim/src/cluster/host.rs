@@ -269,12 +269,12 @@ impl Host {
         let lane = Lane::Apply as usize;
         !self.apply_time.is_zero()
             && !self.stalled[lane]
-            && matches!(self.jobs[lane].front(), Some(LaneItem::Job(it)) if it.applied_bytes() > 0)
+            && matches!(self.jobs[lane].front(), Some(LaneItem::Job(job)) if job.applied_bytes() > 0)
     }
 
     /// Removes an item whose time has elapsed. The caller runs a job, so all its effects happen at this instant.
     pub(super) fn pop_job(&mut self, now: Time) -> Option<LaneItem> {
-        let lane = (0..LANES.len()).find(|it| self.ends[*it] <= now && !self.stalled[*it])?;
+        let lane = (0..LANES.len()).find(|lane| self.ends[*lane] <= now && !self.stalled[*lane])?;
         self.ends[lane] = NEVER;
         let item = self.jobs[lane].pop_front();
         if !self.jobs[lane].is_empty() {

@@ -161,7 +161,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
             let mut image = backup.as_deref();
             let image = image
                 .as_mut()
-                .map(|it| (it as &mut dyn Read, Duration::ZERO));
+                .map(|bytes| (bytes as &mut dyn Read, Duration::ZERO));
             let parts = open_with_backup(settings.clone(), dir.clone(), state, image, random, now);
             opened = Some(parts.and_then(Inline::new));
         });
@@ -277,7 +277,9 @@ impl<'a, S: Storage> Cluster<'a, S> {
 
     /// No member may show a state that lacks stored data, unless its operator has allowed that.
     fn check_no_loss(&mut self, node: NodeId) {
-        let state = self.member(node).and_then(|it| it.machine().state().ok());
+        let state = self
+            .member(node)
+            .and_then(|running| running.machine().state().ok());
         if state.is_some_and(self.lacks_data) && self.host(node).settings.dropped.is_empty() {
             let text = format!("node {node} runs without data that it has stored");
             self.hosts.fail(Promise::Durable, text);
@@ -290,7 +292,9 @@ impl<'a, S: Storage> Cluster<'a, S> {
         self.last_lane = Some(lane);
         let machine = self.process(node).machine();
         let (is_database, applied) = (
-            machine.state().is_ok_and(|it| it.database().is_some()),
+            machine
+                .state()
+                .is_ok_and(|state| state.database().is_some()),
             machine.applied(),
         );
         let files_before = self.disk(node).files_created();
@@ -307,9 +311,10 @@ impl<'a, S: Storage> Cluster<'a, S> {
             && !replaces_rejected_export(self.process(node).member(), lane)
         {
             // A state machine reports no entry before its first request, so only its member can tell how many empty ones it has passed.
-            let is_initial = applied.0 == 0 && self.disk(node).with_database(|it| it.is_initial());
+            let is_initial =
+                applied.0 == 0 && self.disk(node).with_database(|stored| stored.is_initial());
             let passed = is_initial.then(|| self.process(node).member().stats().log);
-            let applied = passed.flatten().map_or(applied, |it| it.applied);
+            let applied = passed.flatten().map_or(applied, |log| log.applied);
             self.check_checkpoint(node, claimed, applied);
         }
         let syncs = self.disk(node).syncs() - syncs_before;
@@ -348,7 +353,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
 
     /// Waits for a [leader](Hosts::leader).
     pub fn elect(&mut self, within: Duration) -> Result<NodeId, Failure> {
-        self.run_until(within, |it| it.leader().is_some())?;
+        self.run_until(within, |cluster| cluster.leader().is_some())?;
         self.leader()
             .ok_or_else(|| self.broken(Promise::Elects, format!("no leader within {within:?}")))
     }
@@ -385,14 +390,16 @@ impl<'a, S: Storage> Cluster<'a, S> {
         let until = self.now() + within;
         while self.step(until)?.is_some() {
             if let Some((_, answer)) =
-                core::iter::from_fn(|| self.next_answer(node)).find(|it| it.0 == ticket)
+                core::iter::from_fn(|| self.next_answer(node)).find(|answer| answer.0 == ticket)
             {
                 return Ok(answer);
             }
         }
         Ok(self
             .member_mut(node)
-            .map_or(Err(CommandError::Unknown(None)), |it| it.abandon(ticket)))
+            .map_or(Err(CommandError::Unknown(None)), |running| {
+                running.abandon(ticket)
+            }))
     }
 
     /// Begins a linearizable [read](Inline::read), unless the node is down or suspended.
@@ -404,10 +411,15 @@ impl<'a, S: Storage> Cluster<'a, S> {
     /// Waits for a linearizable read on a member.
     pub fn read(&mut self, node: NodeId, within: Duration) -> Result<&S, Failure> {
         let token = self.begin_read(node);
-        self.run_until(within, |it| {
-            it.member(node).and_then(|it| it.read(token?)).is_some()
+        self.run_until(within, |cluster| {
+            cluster
+                .member(node)
+                .and_then(|running| running.read(token?))
+                .is_some()
         })?;
-        let state = self.member(node).and_then(|it| it.read(token?)?.ok());
+        let state = self
+            .member(node)
+            .and_then(|running| running.read(token?)?.ok());
         state.ok_or_else(|| {
             self.broken(
                 Promise::Answers,

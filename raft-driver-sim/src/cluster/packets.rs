@@ -210,7 +210,7 @@ impl Packets {
         let link = &mut self.links[from][to];
         while let Some(turn) = [1 - link.turn, link.turn]
             .into_iter()
-            .find(|it| !link.streams[*it].unsent.is_empty())
+            .find(|stream| !link.streams[*stream].unsent.is_empty())
         {
             if link.free_at >= wires.now + self.slice / 2 {
                 let time = link.free_at;
@@ -328,7 +328,7 @@ impl Transport for Packets {
                 end.former = 0;
                 for peer in peers
                     .iter()
-                    .filter(|it| it.id.0 < nodes && it.address == address(it.id))
+                    .filter(|peer| peer.id.0 < nodes && peer.address == address(peer.id))
                 {
                     end.known |= 1 << peer.id.0;
                     end.former |= u64::from(peer.is_former) << peer.id.0;
@@ -348,8 +348,8 @@ impl Transport for Packets {
         if let Some(input) = end.inputs.pop_front() {
             return Some(input);
         }
-        let stream =
-            (0..2).find(|it| !end.unread[*it].is_empty() && member.takes(CHANNELS[*it]))?;
+        let stream = (0..2)
+            .find(|stream| !end.unread[*stream].is_empty() && member.takes(CHANNELS[*stream]))?;
         let (from, packet) = end.unread[stream].pop_front()?;
         self.links[from][node].streams[stream].held -= packet.size();
         self.grant(wires, from, node);

@@ -66,7 +66,7 @@ impl Placement {
         };
         let deed = if member.view().tenure.is_some() {
             "leads"
-        } else if own.is_some_and(|it| it != disk && !admitted.contains(&it)) {
+        } else if own.is_some_and(|own| own != disk && !admitted.contains(&own)) {
             "was admitted"
         } else {
             return Ok(());

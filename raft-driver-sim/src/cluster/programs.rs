@@ -64,18 +64,19 @@ impl Instance {
 impl Supervisor {
     /// How long it may sleep.
     pub(super) fn wait(&self, now: Duration) -> Duration {
-        (self.instance.as_ref()).map_or(Duration::MAX, |it| it.end().saturating_sub(now))
+        (self.instance.as_ref())
+            .map_or(Duration::MAX, |instance| instance.end().saturating_sub(now))
     }
 
     fn advance(&mut self, view: View, now: Duration, counts: &mut Instances) {
-        if let Some(ended) = self.instance.take_if(|it| it.end() <= now) {
+        if let Some(ended) = self.instance.take_if(|instance| instance.end() <= now) {
             counts.finished += u32::from(ended.end() < ended.lease_end);
         }
         if let Some(instance) = &mut self.instance {
             let lease = view.lease.filter(|(term, _)| *term == instance.term);
             instance.lease_end = lease.map_or(now, |(_, end)| end);
             if view.permit == Permit::Stop || view.handing_over {
-                instance.exits_at = instance.exits_at.or(self.stop_time.map(|it| now + it));
+                instance.exits_at = instance.exits_at.or(self.stop_time.map(|time| now + time));
             }
             return;
         }
@@ -123,7 +124,8 @@ impl Hosts<'_> {
     #[doc(hidden)]
     pub fn terminate(&mut self, node: NodeId) {
         let supervisor = self.supervisor(node, Supervision::WillShutDown);
-        if let Some(supervisor) = supervisor.filter(|it| it.stage == Stage::Running) {
+        if let Some(supervisor) = supervisor.filter(|supervisor| supervisor.stage == Stage::Running)
+        {
             supervisor.stage = Stage::Signalled;
         }
     }
@@ -145,13 +147,14 @@ impl Hosts<'_> {
 
     /// Whether the current process of a node was told to stop.
     pub(super) fn is_terminating(&self, node: NodeId) -> bool {
-        (self.host(node).supervisor.as_ref()).is_some_and(|it| it.stage != Stage::Running)
+        (self.host(node).supervisor.as_ref())
+            .is_some_and(|supervisor| supervisor.stage != Stage::Running)
     }
 
     fn instance(&mut self, node: NodeId) -> Option<&mut Instance> {
         let now = self.local_time(node);
         let instance = self.host_mut(node).supervisor.as_mut()?.instance.as_mut();
-        instance.filter(|it| now < it.end())
+        instance.filter(|instance| now < instance.end())
     }
 
     /// Gives the supervisor of a node its turn. Returns whether the member has new inputs.
@@ -191,7 +194,11 @@ impl Hosts<'_> {
 
     /// Call this when a member has stopped in order.
     pub(super) fn check_departure(&mut self, node: NodeId, member: &Member) {
-        let stage = self.host(node).supervisor.as_ref().map(|it| it.stage);
+        let stage = self
+            .host(node)
+            .supervisor
+            .as_ref()
+            .map(|supervisor| supervisor.stage);
         let (Some(Stage::ShutDown(at)), Some(leader)) = (stage, member.view().leader) else {
             return;
         };

@@ -24,7 +24,7 @@ pub(super) fn check_replay(
     started: &AnyLedger,
 ) {
     if hosts.host(machine).placement != Placement::Configured
-        || copy.with_database(|it| it.origin()) != Origin::Own
+        || copy.with_database(|stored| stored.origin()) != Origin::Own
     {
         return;
     }
@@ -64,7 +64,7 @@ fn first_wrong_state(
     let first = history
         .replay(open(), None)?
         .next_index()
-        .map_or(last, |it| it.0);
+        .map_or(last, |index| index.0);
     let index = Random::new(hosts.seed ^ hosts.turns, Stream::Script).between(first, last);
     let mut replay = history.replay(open(), Some(LogIndex(index)))?;
     for _ in 0..STEPS {

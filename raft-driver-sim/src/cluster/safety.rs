@@ -25,10 +25,12 @@ impl Safety {
 
     pub(super) fn published(&mut self, node: NodeId, disk: u64, view: &View) -> Result<(), String> {
         self.voted(disk, view.term, view.voted_for);
-        match view
-            .tenure
-            .map(|it| (it.term, *self.leaders.entry(it.term).or_insert(node)))
-        {
+        match view.tenure.map(|tenure| {
+            (
+                tenure.term,
+                *self.leaders.entry(tenure.term).or_insert(node),
+            )
+        }) {
             Some((term, first)) if first != node => {
                 Err(format!("nodes {first} and {node} lead in term {term}"))
             }
@@ -43,13 +45,13 @@ impl Safety {
 
     pub(super) fn sent(&mut self, from: u64, to: NodeId, message: &Message) {
         match message {
-            Message::RequestVoteResponse(it) if it.vote_granted => {
-                self.voted(from, it.term, Some(to))
+            Message::RequestVoteResponse(response) if response.vote_granted => {
+                self.voted(from, response.term, Some(to))
             }
-            Message::AppendEntriesResponse(it) => {
-                if let AppendResult::Matched { through } = it.result {
+            Message::AppendEntriesResponse(response) => {
+                if let AppendResult::Matched { through } = response.result {
                     let known = self.acknowledged.entry(from).or_default();
-                    *known = (it.term, through).max(*known);
+                    *known = (response.term, through).max(*known);
                 }
             }
             _ => {}
@@ -70,7 +72,7 @@ impl Safety {
         if let Some((told, _)) = self
             .votes
             .get(&disk)
-            .filter(|it| **it > (term, state.voted_for()))
+            .filter(|told| **told > (term, state.voted_for()))
         {
             return Err(format!(
                 "node {node} has forgotten term {told} or its vote in it"
@@ -80,7 +82,7 @@ impl Safety {
         match self
             .acknowledged
             .get(&disk)
-            .filter(|it| **it > (term, last))
+            .filter(|told| **told > (term, last))
         {
             Some((_, index)) => Err(format!(
                 "node {node} has acknowledged entry {index}, and restarts with {last} entries"
@@ -91,7 +93,9 @@ impl Safety {
 
     /// Whether a member has had another state after this entry.
     pub(super) fn contradicts(&self, index: LogIndex, digest: u64) -> bool {
-        self.digests.get(&index).is_some_and(|it| *it != digest)
+        self.digests
+            .get(&index)
+            .is_some_and(|known| *known != digest)
     }
 
     /// Records the digest of the state after an entry. Returns whether it equals all earlier digests for that entry.

@@ -48,7 +48,7 @@ impl Wires {
         {
             used.insert(flow);
         }
-        let index = packet_faults.iter().position(|it| it.0 == flow)?;
+        let index = packet_faults.iter().position(|entry| entry.0 == flow)?;
         Some(packet_faults.remove(index).1)
     }
 }

@@ -43,7 +43,9 @@ impl<S: Storage> Cluster<'_, S> {
         Some(Survey {
             node,
             log: stats.log.as_ref(),
-            needed_timeout_seconds: stats.needed_election_timeout.map(|it| it.as_secs_f64()),
+            needed_timeout_seconds: stats
+                .needed_election_timeout
+                .map(|timeout| timeout.as_secs_f64()),
             responses: peers.map(response).chain([own]).collect(),
             goal,
         })

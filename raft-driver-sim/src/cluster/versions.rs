@@ -63,7 +63,7 @@ impl Versions {
     /// Records that a member runs the new version, and returns a node whose limit should have prevented that.
     fn activate(&mut self, cluster: Option<u64>) -> Option<NodeId> {
         let is_first = self.activated.insert(cluster);
-        let (holder, _) = self.limits.iter().find(|(_, it)| **it == cluster)?;
+        let (holder, _) = self.limits.iter().find(|(_, limit)| **limit == cluster)?;
         is_first.then_some(*holder)
     }
 }
@@ -118,7 +118,7 @@ impl Hosts<'_> {
             && member
                 .stats()
                 .log
-                .is_some_and(|it| it.max_version.is_some())
+                .is_some_and(|log| log.max_version.is_some())
         {
             self.versions.limits.insert(id, cluster);
         }

@@ -76,7 +76,7 @@ fn clock(wires: &Wires) -> Duration {
 /// Handshakes, calls and referrals only pretend to be QUIC.
 fn is_quic(datagram: &[u8]) -> bool {
     let prefixes = [b"\xc0more", b"\xc0call", b"\xc0near"];
-    datagram[0] & 0x40 != 0 && !prefixes.iter().any(|it| datagram.starts_with(*it))
+    datagram[0] & 0x40 != 0 && !prefixes.iter().any(|prefix| datagram.starts_with(*prefix))
 }
 
 /// The machine that a sender reaches at an address. A twin has the address of its original, and each sender reaches one of the two.
@@ -117,8 +117,8 @@ impl Endpoints {
             buffer: end.send_buffer.as_mut(),
             is_present: &|address| {
                 let machine = wires.addresses.machine_at(address);
-                let machine = machine.map(|it| wires.names.machine(NodeId(node as u64), it));
-                machine.is_some_and(|it| self.present >> it.0 & 1 == 1)
+                let machine = machine.map(|id| wires.names.machine(NodeId(node as u64), id));
+                machine.is_some_and(|id| self.present >> id.0 & 1 == 1)
             },
             sent: &mut sent,
             machine: node,
@@ -132,7 +132,7 @@ impl Endpoints {
                 let writable = end
                     .send_buffer
                     .as_ref()
-                    .and_then(|it| it.full_until(wires.now));
+                    .and_then(|buffer| buffer.full_until(wires.now));
                 end.timer = Some(writable.map_or(due, |at| at.min(due)));
             }
         }
@@ -148,7 +148,7 @@ impl Endpoints {
             if let News::Bytes(bytes) = &news {
                 (wires.now.as_nanos(), side, bytes.len()).hash(&mut self.digest);
             }
-            if let Some(queue) = self.ends[node].as_mut().and_then(|it| it.news.as_mut()) {
+            if let Some(queue) = self.ends[node].as_mut().and_then(|end| end.news.as_mut()) {
                 queue.push_back((side, news));
                 wires.wake(node);
             }
@@ -260,7 +260,7 @@ impl Transport for Endpoints {
     }
 
     fn stop(&mut self, wires: &mut Wires, node: usize) {
-        if self.ends[node].take().is_some_and(|it| it.news.is_some()) {
+        if self.ends[node].take().is_some_and(|end| end.news.is_some()) {
             // The kernel closes the connections of a process, unless the host has failed too.
             self.connections.stop(node, self.seeds.below(2) == 0);
             self.connections.transmit(wires, &mut self.links, node);

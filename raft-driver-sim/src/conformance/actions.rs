@@ -45,44 +45,46 @@ fn guard(name: &'static str, holds: bool) -> Verdict {
 /// Tests the guards of an action.
 pub(super) fn check(spec: &Spec, id: NodeId, action: &Action) -> Verdict {
     let node = spec.node(id);
-    let it = Guards { spec, id, node };
+    let guards = Guards { spec, id, node };
     match *action {
         Action::RaiseTerm { term } => guard("term_is_higher", term > node.term),
         Action::StepDown => Ok(()),
         Action::Campaign => guard(
             "counted_entries_are_durable",
-            node.at_risk.iter().all(|x| it.prefix(*x, node.durable)),
+            node.at_risk
+                .iter()
+                .all(|log| guards.prefix(*log, node.durable)),
         ),
-        Action::GrantVote { candidate } => it.grant_vote(candidate),
-        Action::BecomeLeader { quorum } => it.become_leader(quorum),
-        Action::AppendCommands { entry } => it.append_commands(entry),
-        Action::ChangeMembers { entry, members } => it.change_members(entry, members),
-        Action::SendEntries { term, entry, base } => it.send_entries(term, entry, base),
+        Action::GrantVote { candidate } => guards.grant_vote(candidate),
+        Action::BecomeLeader { quorum } => guards.become_leader(quorum),
+        Action::AppendCommands { entry } => guards.append_commands(entry),
+        Action::ChangeMembers { entry, members } => guards.change_members(entry, members),
+        Action::SendEntries { term, entry, base } => guards.send_entries(term, entry, base),
         Action::ReceiveEntries {
             previous,
             entry,
             own,
-        } => it.receive_entries(previous, entry, own),
-        Action::QueueAck { through } => it.queue_ack(through),
-        Action::SendAck { term, through } => it.send_ack(term, through),
-        Action::AdvanceCommit { entry, quorum } => it.advance_commit(entry, quorum),
-        Action::FollowCommit { entry } => it.follow_commit(entry),
-        Action::LearnCommit { entry, own } => it.learn_commit(entry, own),
-        Action::InstallSnapshot { entry } => it.install_snapshot(entry),
+        } => guards.receive_entries(previous, entry, own),
+        Action::QueueAck { through } => guards.queue_ack(through),
+        Action::SendAck { term, through } => guards.send_ack(term, through),
+        Action::AdvanceCommit { entry, quorum } => guards.advance_commit(entry, quorum),
+        Action::FollowCommit { entry } => guards.follow_commit(entry),
+        Action::LearnCommit { entry, own } => guards.learn_commit(entry, own),
+        Action::InstallSnapshot { entry } => guards.install_snapshot(entry),
         Action::Compact { entry } => guard(
             "entry_is_applied",
-            it.is_applied(entry) && it.prefix(entry, node.commit),
+            guards.is_applied(entry) && guards.prefix(entry, node.commit),
         ),
         Action::Sync { entry } => guard(
             "advances_in_log",
-            it.prefix(node.durable, entry) && it.prefix(entry, node.log),
+            guards.prefix(node.durable, entry) && guards.prefix(entry, node.log),
         ),
-        Action::Apply { entry } => it.apply(entry),
-        Action::Restart { entry, base } => it.restart(entry, base),
+        Action::Apply { entry } => guards.apply(entry),
+        Action::Restart { entry, base } => guards.restart(entry, base),
         Action::BeginRead { read } => guard("read_is_new", !spec.reads.contains_key(&read)),
         Action::AnswerRead { read } => guard("read_has_begun", spec.reads.contains_key(&read)),
-        Action::ConfirmRead { read, quorum } => it.confirm_read(read, quorum),
-        Action::ServeRead { read, entry, base } => it.serve_read(read, entry, base),
+        Action::ConfirmRead { read, quorum } => guards.confirm_read(read, quorum),
+        Action::ServeRead { read, entry, base } => guards.serve_read(read, entry, base),
     }
 }
 
@@ -99,13 +101,14 @@ impl Guards<'_> {
         let theirs = self.spec.node(candidate).requests.get(term);
         guard("vote_was_requested", theirs.is_some())?;
         guard("has_not_voted", !self.node.votes.contains_key(term))?;
-        let is_up_to_date = theirs.is_some_and(|it| (it.term, it.index) >= (log.term, log.index));
+        let is_up_to_date =
+            theirs.is_some_and(|position| (position.term, position.index) >= (log.term, log.index));
         guard("candidate_is_up_to_date", is_up_to_date)
     }
 
     fn become_leader(&self, quorum: NodeSet) -> Verdict {
         guard("is_candidate", self.node.role == Role::Candidate)?;
-        let has_voted = |it| self.spec.node(it).votes.get(&self.node.term) == Some(&self.id);
+        let has_voted = |voter| self.spec.node(voter).votes.get(&self.node.term) == Some(&self.id);
         guard("quorum_has_voted", quorum.iter().all(has_voted))?;
         self.is_majority(quorum)
     }
@@ -138,8 +141,8 @@ impl Guards<'_> {
         guard("has_written_entries", self.has_written(entry))?;
         guard("commit_is_applied", self.is_applied(base))?;
         let mut unsynced =
-            (logs.changes(entry)).take_while(|it| !self.prefix(it.prerequisite, durable));
-        let is_early = unsynced.any(|it| logs.winner(it.entry.term) == Some(self.id));
+            (logs.changes(entry)).take_while(|config| !self.prefix(config.prerequisite, durable));
+        let is_early = unsynced.any(|config| logs.winner(config.entry.term) == Some(self.id));
         guard("prerequisites_are_durable", !is_early)
     }
 
@@ -168,7 +171,7 @@ impl Guards<'_> {
         let shared = logs.common(node.log, logs.branches[&term].latest_log);
         let unsynced = node.durable.index.0 + 1..=through.min(shared.index).0;
         let mut unsynced = unsynced.filter_map(|index| logs.at(shared, LogIndex(index)));
-        let are_durable = unsynced.all(|it| self.has_deleted(it));
+        let are_durable = unsynced.all(|position| self.has_deleted(position));
         guard("entries_are_durable", are_durable)
     }
 
@@ -179,7 +182,7 @@ impl Guards<'_> {
         guard("advances_in_log", advances)?;
         guard("has_current_term", entry.term == node.term)?;
         let has_acked =
-            |it| it == self.id || self.spec.node(it).acks(node.term).sent >= entry.index;
+            |voter| voter == self.id || self.spec.node(voter).acks(node.term).sent >= entry.index;
         guard("quorum_has_acked", quorum.iter().all(has_acked))?;
         self.is_majority(quorum)
     }
@@ -189,7 +192,7 @@ impl Guards<'_> {
         self.is_follower()?;
         guard("advances", entry.index > node.commit.index)?;
         let branch = self.spec.logs.branches.get(&node.term);
-        let has_committed = branch.is_some_and(|it| entry.index <= it.sent_commit);
+        let has_committed = branch.is_some_and(|branch| entry.index <= branch.sent_commit);
         guard("leader_has_committed", has_committed)?;
         guard("entry_is_verified", self.prefix(entry, node.verified))
     }
@@ -231,7 +234,7 @@ impl Guards<'_> {
         self.is_leader()?;
         guard("has_applied_in_term", node.last_applied.term == node.term)?;
         let has_answered =
-            |it| it == self.id || answers.get(&it).is_some_and(|term| *term <= node.term);
+            |voter| voter == self.id || answers.get(&voter).is_some_and(|term| *term <= node.term);
         guard("quorum_has_answered", quorum.iter().all(has_answered))?;
         self.is_majority(quorum)
     }

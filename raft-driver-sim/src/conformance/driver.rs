@@ -38,7 +38,9 @@ struct Deferred {
 }
 
 fn persists(outputs: &[Output]) -> bool {
-    outputs.iter().any(|it| matches!(it, Output::Persist(_)))
+    outputs
+        .iter()
+        .any(|action| matches!(action, Output::Persist(_)))
 }
 
 impl Driver {
@@ -49,8 +51,8 @@ impl Driver {
     /// Lengthens the latest write, if it starts at the same index in the same term and has not been executed. Returns whether it did.
     pub(super) fn extend_write(&mut self, kept: LogIndex, log: Log) -> bool {
         let latest = self.writes.range_mut(self.written..).next_back();
-        let latest = latest.filter(|it| it.0 == kept && it.1.term == log.term);
-        latest.map(|it| it.1 = log).is_some()
+        let latest = latest.filter(|write| write.0 == kept && write.1.term == log.term);
+        latest.map(|write| write.1 = log).is_some()
     }
 }
 
@@ -120,7 +122,7 @@ impl Conformance {
 
     pub(super) fn wrote(&mut self, id: NodeId, log: Log) -> Checked {
         let driver = self.driver(id);
-        let next = driver.writes.get(driver.written).map(|it| it.1);
+        let next = driver.writes.get(driver.written).map(|write| write.1);
         equal("the log after the next write", Some(log), next)?;
         driver.written += 1;
         Ok(())
@@ -140,7 +142,7 @@ impl Conformance {
         let Some((_, on_disk)) = driver.writes.drain(..count).next_back() else {
             return Ok(());
         };
-        let kept = driver.writes.iter().map(|it| it.0);
+        let kept = driver.writes.iter().map(|write| write.0);
         let kept = kept.fold(on_disk.index, LogIndex::min);
         match self.spec.logs.at(on_disk, kept) {
             Some(entry) if kept > self.spec.node(id).durable.index => {
@@ -240,13 +242,13 @@ impl Conformance {
     fn answers_reads(&mut self, id: NodeId, to: NodeId, response: &HeartbeatResponse) -> Checked {
         let reads = self.drivers.get(to.0 as usize).into_iter();
         let reads = reads
-            .flat_map(|it| &it.reads)
+            .flat_map(|driver| &driver.reads)
             .filter(|(read, term, round)| {
                 let is_later =
                     response.success && response.term == *term && response.round >= *round;
                 is_later && !self.spec.reads[read].answers.contains_key(&id)
             });
-        let reads: Vec<u64> = reads.map(|it| it.0).collect();
+        let reads: Vec<u64> = reads.map(|pending| pending.0).collect();
         let mut reads = reads.into_iter();
         reads.try_for_each(|read| self.take(id, Action::AnswerRead { read }))
     }
@@ -277,7 +279,7 @@ impl Conformance {
 
     /// The leader has served a read or refused it.
     pub(crate) fn read_ended(&mut self, id: NodeId, read: u64) {
-        self.driver(id).reads.retain(|it| it.0 != read);
+        self.driver(id).reads.retain(|pending| pending.0 != read);
         self.spec.reads.remove(&read);
     }
 }

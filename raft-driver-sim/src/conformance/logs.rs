@@ -122,7 +122,9 @@ impl Logs {
 
     /// The log, and then its longest prefix of each earlier term. The last one is empty.
     pub(super) fn ends_of_terms(&self, log: Log) -> impl Iterator<Item = Log> + '_ {
-        core::iter::successors(Some(log), |it| Some(self.branches.get(&it.term)?.first_log))
+        core::iter::successors(Some(log), |position| {
+            Some(self.branches.get(&position.term)?.first_log)
+        })
     }
 
     /// The prefix of the log that ends at this index, if the log is that long.
@@ -130,8 +132,10 @@ impl Logs {
         if index == EMPTY.index {
             return Some(EMPTY);
         }
-        let reaching = self.ends_of_terms(log).take_while(|it| it.index >= index);
-        reaching.last().map(|it| Log { index, ..it })
+        let reaching = self
+            .ends_of_terms(log)
+            .take_while(|position| position.index >= index);
+        reaching.last().map(|position| Log { index, ..position })
     }
 
     pub(super) fn is_prefix(&self, prefix: Log, log: Log) -> bool {
@@ -157,7 +161,8 @@ impl Logs {
 
     /// The membership changes in the log, latest first.
     pub(super) fn changes(&self, log: Log) -> impl Iterator<Item = &Config> {
-        let earlier = |it: &&Config| Some(self.config(it.prerequisite));
-        core::iter::successors(Some(self.config(log)), earlier).take_while(|it| it.entry != EMPTY)
+        let earlier = |config: &&Config| Some(self.config(config.prerequisite));
+        core::iter::successors(Some(self.config(log)), earlier)
+            .take_while(|config| config.entry != EMPTY)
     }
 }

@@ -51,7 +51,7 @@ impl Conformance {
 
     /// The record: the cluster, and then each action.
     pub(crate) fn sample(&self) -> &[Value] {
-        self.sample.as_ref().map_or(&[], |it| &it.lines)
+        self.sample.as_ref().map_or(&[], |sample| &sample.lines)
     }
 }
 
@@ -67,7 +67,7 @@ impl Sample {
             "lost": spec.lost,
         }));
         let kind = discriminant(action);
-        (self.latest).retain(|it| discriminant(&it.1) != kind);
+        (self.latest).retain(|entry| discriminant(&entry.1) != kind);
         self.latest.push((id, *action));
     }
 
@@ -81,7 +81,7 @@ impl Sample {
             let refused = check(spec, id, &action).err();
             let kind = (discriminant(&action), refused, compares_terms(&action));
             let seen = self.verdicts.entry(kind);
-            let seen = seen.and_modify(|it| *it += 1).or_insert(1_u64);
+            let seen = seen.and_modify(|count| *count += 1).or_insert(1_u64);
             // Every rare verdict is recorded, and ever fewer of a frequent one.
             if self.random.below(*seen) < RECORDED_VERDICTS {
                 (self.lines).push(json!({ "node": id, "action": action, "refused": refused }));
@@ -96,7 +96,7 @@ impl Sample {
         let leaders = (0..nodes).map(NodeId);
         let leader = self
             .random
-            .pick(leaders.filter(|it| spec.node(*it).role == Role::Leader));
+            .pick(leaders.filter(|id| spec.node(*id).role == Role::Leader));
         let id = [id, other, leader.unwrap_or(id)][self.random.below(3) as usize];
         let owner = [id, id, other][self.random.below(3) as usize];
         let log = self.some_log(spec, owner);
@@ -131,8 +131,10 @@ impl Sample {
     fn vary_branch(&mut self, spec: &Spec, id: NodeId, action: &mut Action) {
         let mine = self.some_log(spec, id);
         let branches = spec.logs.branches.values();
-        let rivals = branches.filter_map(|it| spec.logs.at(it.latest_log, mine.index));
-        let rival = self.random.pick(rivals.filter(|it| *it != mine));
+        let rivals = branches.filter_map(|branch| spec.logs.at(branch.latest_log, mine.index));
+        let rival = self
+            .random
+            .pick(rivals.filter(|position| *position != mine));
         match (action, rival.filter(|_| self.random.below(2) == 0)) {
             (
                 Action::ReceiveEntries {
@@ -149,7 +151,7 @@ impl Sample {
 
     fn some_log(&mut self, spec: &Spec, id: NodeId) -> Log {
         let node = spec.node(id);
-        let deleted = node.deleted.last().map_or(EMPTY, |it| it.0);
+        let deleted = node.deleted.last().map_or(EMPTY, |deletion| deletion.0);
         let logs = [node.log, node.log, node.durable, node.commit, deleted];
         let log = logs[self.random.below(logs.len() as u64) as usize];
         let shorter = self.random.below(6).saturating_sub(3);

@@ -149,7 +149,8 @@ impl Spec {
             }
             Action::AdvanceCommit { entry, .. } => {
                 node.commit_to(entry);
-                node.at_risk.retain(|it| it.index > node.durable.index);
+                node.at_risk
+                    .retain(|position| position.index > node.durable.index);
                 node.at_risk.push(entry);
             }
             Action::FollowCommit { entry } => node.commit_to(entry),
@@ -162,7 +163,8 @@ impl Spec {
             Action::Compact { entry } => node.snapshot = entry,
             Action::Sync { entry } => node.durable = entry,
             Action::Apply { entry } => {
-                node.queued_commits.retain(|it| it.index > entry.index);
+                node.queued_commits
+                    .retain(|position| position.index > entry.index);
                 node.last_applied = longer(node.last_applied, entry);
                 self.applied = longer(self.applied, entry);
             }
@@ -184,7 +186,7 @@ impl Spec {
         let node = &mut self.nodes[id.0 as usize];
         let mut old = core::mem::take(node);
         let lost = old.at_risk.into_iter();
-        let lost = lost.filter(|it| !self.logs.is_prefix(*it, log));
+        let lost = lost.filter(|position| !self.logs.is_prefix(*position, log));
         self.lost.extend(lost);
         for acks in old.acks.values_mut() {
             acks.queued = acks.sent;

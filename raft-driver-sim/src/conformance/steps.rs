@@ -116,7 +116,8 @@ impl Conformance {
         match (self.spec.node(id).role, step.role()) {
             (Role::Candidate | Role::Leader, Role::Follower) => self.take(id, Action::StepDown),
             (Role::Follower | Role::Candidate, Role::Leader) => {
-                let has_voted = |it: &NodeId| self.spec.node(*it).votes.get(&term) == Some(&id);
+                let has_voted =
+                    |voter: &NodeId| self.spec.node(*voter).votes.get(&term) == Some(&id);
                 let quorum = self.ids().filter(has_voted).collect();
                 self.take(id, Action::BecomeLeader { quorum })
             }
@@ -158,7 +159,7 @@ impl Conformance {
         // A write that replaced equal entries would have the same result, but a crash in it could lose acknowledged ones.
         let after = self.spec.node(id).log;
         let kept = self.spec.logs.common(before, after).index;
-        let write = append.map(|it| (it.after, end_of_write(it)));
+        let write = append.map(|append| (append.after, end_of_write(append)));
         let specified = (after != before).then_some((kept, after));
         equal("the range of the write", write, specified)?;
         if let Some(append) = append {
@@ -211,7 +212,8 @@ impl Conformance {
             ) => Action::LearnCommit { entry, own },
             (Some(_), Role::Leader) => {
                 let term = step.state.current_term();
-                let has_acked = |it: &NodeId| self.spec.node(*it).acks(term).sent >= own.index;
+                let has_acked =
+                    |voter: &NodeId| self.spec.node(*voter).acks(term).sent >= own.index;
                 let quorum = self.ids().filter(has_acked).chain([step.id]).collect();
                 Action::AdvanceCommit { entry: own, quorum }
             }
@@ -222,7 +224,7 @@ impl Conformance {
     /// Checks that the disk will have the term and the vote after the step. The specification has no volatile copy of them.
     fn compare_persist(&self, step: Step<'_>) -> Checked {
         let persisted = step.outputs.iter().rev().find_map(|output| match output {
-            Output::Persist(it) => Some((it.current_term, it.voted_for)),
+            Output::Persist(hard) => Some((hard.current_term, hard.voted_for)),
             _ => None,
         });
         let stored = persisted.unwrap_or_else(|| self.term_and_vote(step.id));
@@ -259,7 +261,8 @@ impl Conformance {
             Some(Event::ChangeMembers { change, .. }) => Some(change.id()),
             _ => None,
         };
-        let Some((peer, slot)) = sender.and_then(|it| Some((it, members.slot_of(it)?))) else {
+        let Some((peer, slot)) = sender.and_then(|sender| Some((sender, members.slot_of(sender)?)))
+        else {
             return Ok(());
         };
         let Some(specified) = self.spec.nodes.get(peer.0 as usize) else {
@@ -271,8 +274,11 @@ impl Conformance {
                 equal("a vote that the candidate counts", Some(step.id), vote)
             }
             RealRole::Leader(leader) if peer != step.id => {
-                let progress = leader.replication.as_ref().map(|it| it.progress[slot]);
-                let matched = progress.map_or(LogIndex(0), |it| it.matched);
+                let progress = leader
+                    .replication
+                    .as_ref()
+                    .map(|replication| replication.progress[slot]);
+                let matched = progress.map_or(LogIndex(0), |progress| progress.matched);
                 let acked = specified.acks(term).sent;
                 match matched <= acked {
                     true => Ok(()),
@@ -286,11 +292,11 @@ impl Conformance {
     /// Compares the entries on both sides of each change of the term, and so all entries that are not compacted.
     fn compare_terms(&self, step: Step<'_>) -> Checked {
         let (logs, node) = (&self.spec.logs, self.spec.node(step.id));
-        let ends = logs.ends_of_terms(node.log).map(|it| it.index);
-        for end in ends.take_while(|it| *it >= node.snapshot.index) {
+        let ends = logs.ends_of_terms(node.log).map(|position| position.index);
+        for end in ends.take_while(|end| *end >= node.snapshot.index) {
             for index in [end, LogIndex(end.0 + 1)] {
                 let real = step.state.log().and_then(|log| log.term_at(index));
-                let specified = logs.at(node.log, index).map(|it| it.term);
+                let specified = logs.at(node.log, index).map(|position| position.term);
                 equal("the term of an entry", (index, real), (index, specified))?;
             }
         }

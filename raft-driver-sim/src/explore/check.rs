@@ -219,7 +219,8 @@ impl Disk {
             let first = log.base.index.0;
             let last = log.last().index.0;
             let terms = (first..=last).map(LogIndex);
-            let terms = terms.map(|index| (index, log.position(index).map(|it| it.term)));
+            let terms =
+                terms.map(|index| (index, log.position(index).map(|position| position.term)));
             let equal = (log.base, log.last()) == (state.base(), state.last())
                 && log.committed == state.commit()
                 && terms

@@ -356,7 +356,7 @@ impl KeyLog {
                     let pending = leader
                         .replication
                         .as_ref()
-                        .and_then(|it| it.pending_transfer);
+                        .and_then(|replication| replication.pending_transfer);
                     pending.map(|(transfer, _)| number(transfer.to))
                 }
                 _ => None,

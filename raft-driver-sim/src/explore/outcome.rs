@@ -307,7 +307,7 @@ impl Execution<'_> {
         // that commit is executed.
         let is_current = |log: &Log| {
             let last = log.last();
-            state.log().and_then(|it| it.term_at(last.index)) == Some(last.term)
+            state.log().and_then(|log| log.term_at(last.index)) == Some(last.term)
         };
         let Some(log) = log.filter(is_current) else {
             return;

@@ -39,11 +39,11 @@ pub(super) fn check(
     property: Property<'_>,
 ) -> Result<(), (Taken, String)> {
     for node in 0..tables.bounds.nodes {
-        let received =
-            members(&state.sent).filter(|it| contains(tables.messages.received_by(node), *it));
+        let received = members(&state.sent)
+            .filter(|message| contains(tables.messages.received_by(node), *message));
         let own = tables.inputs(state.locals[node]).iter().copied();
-        let own = own.filter(|it| !tables.is_false(*it, state));
-        for input in own.chain(received.map(|it| tables.message_number(it))) {
+        let own = own.filter(|input| !tables.is_false(*input, state));
+        for input in own.chain(received.map(|message| tables.message_number(message))) {
             for (piece, delivered) in (0..).zip(tables.pieces(input)) {
                 if let Some(event) = tables.local(state.locals[node]).event(&delivered) {
                     let taken = Taken {
@@ -74,7 +74,7 @@ fn check_step(
     if exceeds_bounds(stepped.state(), &tables.bounds) {
         return Ok(());
     }
-    let mut cluster = Vec::from_iter((0..tables.bounds.nodes).map(|it| raft(it).state()));
+    let mut cluster = Vec::from_iter((0..tables.bounds.nodes).map(|index| raft(index).state()));
     cluster[node] = stepped.state();
     property(&Transition {
         node: NodeId(node as u64),

@@ -347,7 +347,7 @@ impl<'a> Trial<'a> {
             let pending = leader
                 .replication
                 .as_ref()
-                .and_then(|it| it.pending_transfer);
+                .and_then(|replication| replication.pending_transfer);
             if leader.transfer.is_some() || pending.is_some() {
                 return false;
             }

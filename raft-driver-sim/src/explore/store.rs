@@ -10,7 +10,10 @@ const BLOCK_ROWS: usize = 1 << 12;
 /// Hashes a row. Rows are also compared word for word, so a collision cannot lose a state. Trailing zeros are ignored, so widening a row
 /// does not change its hash.
 fn hash(row: &[u64]) -> u64 {
-    let end = row.iter().rposition(|word| *word != 0).map_or(0, |i| i + 1);
+    let end = row
+        .iter()
+        .rposition(|word| *word != 0)
+        .map_or(0, |last| last + 1);
     row[..end].iter().fold(0x243f_6a88_85a3_08d3, |hash, word| {
         let product = u128::from(hash ^ word) * u128::from(0x9e37_79b9_7f4a_7c15_u64);
         // Different words can have the product 0, so a constant is added.

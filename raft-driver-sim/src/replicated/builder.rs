@@ -136,7 +136,9 @@ impl<'a, S: Storage + Clone + 'a> Check<'a, S> {
         for search in Search::for_applications() {
             search.run_judged(
                 &|| Recorded::new(initial.clone(), &tape),
-                &|random, state| (self.command)(random, state.map_or(&initial, |it| &it.state)),
+                &|random, state| {
+                    (self.command)(random, state.map_or(&initial, |recorded| &recorded.state))
+                },
                 &|| self.judge(tape.take(), &mut coverage.borrow_mut()),
             )?;
         }
@@ -254,7 +256,11 @@ impl<'a, S: Storage, P: Default> Check<'a, S, P> {
 
 impl<S: Storage, P> fmt::Debug for Check<'_, S, P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let invariants: Vec<_> = self.invariants.iter().map(|it| &it.0).collect();
+        let invariants: Vec<_> = self
+            .invariants
+            .iter()
+            .map(|invariant| &invariant.0)
+            .collect();
         f.debug_struct("Check")
             .field("invariants", &invariants)
             .field("seeds", &self.seeds)

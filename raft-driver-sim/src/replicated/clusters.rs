@@ -66,7 +66,8 @@ impl Comparison {
     fn digest<S: Storage>(self, replica: &Replica<S>) -> Result<u64, String> {
         let state = self.fingerprint(replica.state());
         let both = state.and_then(|state| Ok((state, replica.progress_fingerprint()?)));
-        both.map(|it| hash(&it)).map_err(|error| error.to_string())
+        both.map(|value| hash(&value))
+            .map_err(|error| error.to_string())
     }
 
     /// Checks that an image of the replica restores `empty` to a state with this digest.
@@ -99,7 +100,8 @@ pub(super) fn check_by<D: Default, S: Storage>(
             Err(_) => Ok(()),
         };
         if in_cluster.is_ok() && in_history.is_ok() {
-            in_sequences.map_err(|it| CheckFailure::without_recording(seed, it))?;
+            in_sequences
+                .map_err(|explanation| CheckFailure::without_recording(seed, explanation))?;
             continue;
         }
         let mut recorder = Recorder::default();
@@ -111,7 +113,7 @@ pub(super) fn check_by<D: Default, S: Storage>(
         explanation.extend(
             in_sequences
                 .err()
-                .map(|it| format!("\nWithout a cluster, {it}")),
+                .map(|explanation| format!("\nWithout a cluster, {explanation}")),
         );
         let mut recording = recorder.finish(setup(seed).header(seed), end);
         recording.header.failure = Some(explanation.clone());
@@ -149,8 +151,13 @@ fn run<D: Default, S: Storage>(
     let (comparison, open) = (plan.comparison, plan.open);
     let (mut disks, mut seen) = (BTreeMap::<NodeId, D>::new(), BTreeSet::new());
     let start = |node| Recorded::new(open(disks.entry(node).or_default()), tape);
-    let mut cluster =
-        Cluster::new(&setup(seed), seed, start, observer.map(|it| it as _)).expect("a valid setup");
+    let mut cluster = Cluster::new(
+        &setup(seed),
+        seed,
+        start,
+        observer.map(|observer| observer as _),
+    )
+    .expect("a valid setup");
     cluster.compare_by(|replica| {
         let (index, digest) = (replica.applied().index, comparison.digest(replica)?);
         if seen.insert(index) {
@@ -177,14 +184,14 @@ fn drive<'a, D, S: Storage>(
             clients
                 .error
                 .take()
-                .map_or(Ok(()), |it| Err(it.to_string()))?;
+                .map_or(Ok(()), |error| Err(error.to_string()))?;
         }
         let node = NodeId(random.below(nodes));
         if turn < TURNS {
             let mut members = [node].into_iter().chain(cluster.node_ids());
             let state = members.find_map(|id| cluster.member(id)?.machine().state().ok());
-            let command = state.map(|it| (plan.command)(&mut random, &it.state));
-            match command.map_or(Ok(()), |it| clients.submit(cluster, node, &it)) {
+            let command = state.map(|recorded| (plan.command)(&mut random, &recorded.state));
+            match command.map_or(Ok(()), |command| clients.submit(cluster, node, &command)) {
                 Ok(()) | Err(Refusal::Stopped | Refusal::Busy | Refusal::Full) => {}
                 Err(refusal) => return Err(refused(refusal)),
             }
@@ -192,7 +199,7 @@ fn drive<'a, D, S: Storage>(
         } else if clients.waiting().is_none() {
             return cluster
                 .run_for(FINAL_SAVE_WAIT)
-                .map_err(|it| it.explanation);
+                .map_err(|failure| failure.explanation);
         }
         // Clients die with their process.
         let down = cluster.node_ids().filter(|id| cluster.view(*id).is_none());

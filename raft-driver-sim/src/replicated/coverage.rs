@@ -37,7 +37,7 @@ fn variants_of<C: DeserializeOwned>(field: Option<&str>) -> Vec<String> {
         None => rmp_serde::to_vec("?"),
     };
     let error = rmp_serde::from_slice::<C>(&unknown.unwrap_or_default()).err();
-    let error = error.map(|it| it.to_string()).unwrap_or_default();
+    let error = error.map(|error| error.to_string()).unwrap_or_default();
     let names = error.strip_prefix("unknown variant `?`").unwrap_or("");
     let names = names.split('`').skip(1).step_by(2);
     names.map(str::to_owned).collect()
@@ -48,8 +48,10 @@ fn places_of_variant<C: DeserializeOwned>(shape: &Shape) -> Vec<Option<&str>> {
     // With a flattened field, serde writes a struct or a tagged variant as a map. A real map, unlike those, reads the value of any key.
     let has_fields = || variants_of::<C>(None).is_empty() && variants_of::<C>(Some("?")).is_empty();
     match shape {
-        Shape::Struct(fields) => fields.keys().map(|it| Some(it.as_str())).collect(),
-        Shape::Map(pairs) if has_fields() => pairs.keys().map(|it| variant_in(it, None)).collect(),
+        Shape::Struct(fields) => fields.keys().map(|name| Some(name.as_str())).collect(),
+        Shape::Map(pairs) if has_fields() => {
+            pairs.keys().map(|shape| variant_in(shape, None)).collect()
+        }
         _ => vec![None],
     }
 }
@@ -58,7 +60,9 @@ fn variant_in<'a>(shape: &'a Shape, field: Option<&str>) -> Option<&'a str> {
     match shape {
         Shape::Scalar(name) => Some(name.trim_matches('"')),
         Shape::Map(pairs) if field.is_some() => {
-            let (_, value) = pairs.iter().find(|it| variant_in(it.0, None) == field)?;
+            let (_, value) = pairs
+                .iter()
+                .find(|pair| variant_in(pair.0, None) == field)?;
             variant_in(value, None)
         }
         Shape::Map(pairs) => match pairs.first_key_value()? {
@@ -73,18 +77,23 @@ fn variant_in<'a>(shape: &'a Shape, field: Option<&str>) -> Option<&'a str> {
 impl Coverage {
     /// How many commands of this variant were applied.
     pub fn runs(&self, variant: &str) -> u64 {
-        self.variants.get(variant).map_or(0, |it| it.runs)
+        self.variants.get(variant).map_or(0, |counts| counts.runs)
     }
 
     /// How many of them changed the state.
     pub fn changes(&self, variant: &str) -> u64 {
-        self.variants.get(variant).map_or(0, |it| it.changes)
+        self.variants
+            .get(variant)
+            .map_or(0, |counts| counts.changes)
     }
 
     /// The variants that never changed the state, including those that never ran, in alphabetical order.
     pub fn without_effect(&self) -> Vec<&str> {
-        let idle = self.variants.iter().filter(|it| it.1.changes == 0);
-        idle.map(|it| it.0.as_str()).collect()
+        let idle = self
+            .variants
+            .iter()
+            .filter(|variant| variant.1.changes == 0);
+        idle.map(|variant| variant.0.as_str()).collect()
     }
 
     pub(super) fn count<C: Serialize + DeserializeOwned>(&mut self, command: &C, changes: bool) {
@@ -93,13 +102,17 @@ impl Coverage {
         };
         if self.variants.is_empty() {
             let fields = places_of_variant::<C>(&shape);
-            let enums = fields.into_iter().map(|it| (it, variants_of::<C>(it)));
-            let (field, names) = enums.max_by_key(|it| it.1.len()).unwrap_or_default();
+            let enums = fields
+                .into_iter()
+                .map(|field| (field, variants_of::<C>(field)));
+            let (field, names) = enums
+                .max_by_key(|candidate| candidate.1.len())
+                .unwrap_or_default();
             self.field = field.map(str::to_owned);
-            self.variants = (names.into_iter().map(|it| (it, Counts::default()))).collect();
+            self.variants = (names.into_iter().map(|name| (name, Counts::default()))).collect();
         }
         let name = variant_in(&shape, self.field.as_deref());
-        let name = name.filter(|it| self.variants.contains_key(*it));
+        let name = name.filter(|name| self.variants.contains_key(*name));
         let name = name.unwrap_or(ANY_COMMAND).to_owned();
         let counts = self.variants.entry(name).or_default();
         counts.runs += 1;
@@ -165,9 +178,11 @@ mod tests {
 
     fn variants<C: Serialize + DeserializeOwned>(commands: &[C]) -> String {
         let mut coverage = Coverage::default();
-        commands.iter().for_each(|it| coverage.count(it, true));
+        commands
+            .iter()
+            .for_each(|command| coverage.count(command, true));
         let rows = coverage.variants.iter();
-        Vec::from_iter(rows.map(|(name, it)| format!("{name} {}", it.runs))).join(", ")
+        Vec::from_iter(rows.map(|(name, counts)| format!("{name} {}", counts.runs))).join(", ")
     }
 
     #[test]

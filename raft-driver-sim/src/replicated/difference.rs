@@ -30,11 +30,11 @@ fn parts(shape: &Shape) -> Vec<(String, &Shape)> {
         Shape::List(items) => (0..).map(|at| format!("[{at}]")).zip(items).collect(),
         Shape::Map(pairs) => pairs
             .iter()
-            .map(|(key, it)| (format!("[{}]", show(key)), it))
+            .map(|(key, shape)| (format!("[{}]", show(key)), shape))
             .collect(),
         Shape::Struct(fields) => fields
             .iter()
-            .map(|(name, it)| (format!(".{name}"), it))
+            .map(|(name, shape)| (format!(".{name}"), shape))
             .collect(),
     }
 }
@@ -42,13 +42,13 @@ fn parts(shape: &Shape) -> Vec<(String, &Shape)> {
 fn part<'a>(shape: &'a Shape, name: &str) -> Option<&'a Shape> {
     parts(shape)
         .into_iter()
-        .find_map(|(other, it)| (other == name).then_some(it))
+        .find_map(|(other, shape)| (other == name).then_some(shape))
 }
 
 impl Difference {
     /// The differences in all fields that `old` does not have.
     pub(super) fn in_new_fields(pair: [&Shape; 2], old: &Shape) -> Vec<Difference> {
-        let [others, olds] = [pair[1], old].map(|it| BTreeMap::from_iter(parts(it)));
+        let [others, olds] = [pair[1], old].map(|shape| BTreeMap::from_iter(parts(shape)));
         let mut found = Vec::new();
         for (name, a) in parts(pair[0]) {
             let b = others.get(&name).copied().filter(|b| *b != a);
@@ -56,17 +56,17 @@ impl Difference {
                 (Some(b), Some(old)) => Difference::in_new_fields([a, b], old),
                 _ => continue,
             };
-            found.extend(inner.into_iter().map(|it| Difference {
-                path: format!("{name}{}", it.path),
-                ..it
+            found.extend(inner.into_iter().map(|difference| Difference {
+                path: format!("{name}{}", difference.path),
+                ..difference
             }));
         }
         if matches!(old, Shape::Struct(_)) {
-            let names = pair.into_iter().flat_map(parts).map(|it| it.0);
-            for path in names.filter(|it| !olds.contains_key(it)) {
-                let values = pair.map(|it| part(it, &path));
+            let names = pair.into_iter().flat_map(parts).map(|part| part.0);
+            for path in names.filter(|path| !olds.contains_key(path)) {
+                let values = pair.map(|shape| part(shape, &path));
                 found.extend((values[0] != values[1]).then(|| Difference {
-                    values: values.map(|it| it.map_or("omitted".to_owned(), show)),
+                    values: values.map(|shape| shape.map_or("omitted".to_owned(), show)),
                     path,
                     is_new_field: true,
                 }));
@@ -80,7 +80,7 @@ impl Difference {
         let (mut path, mut is_new_field) = (String::new(), false);
         loop {
             let names = pair.into_iter().flat_map(parts).map(|(name, _)| name);
-            let mut both = names.map(|name| (pair.map(|it| part(it, &name)), name));
+            let mut both = names.map(|name| (pair.map(|shape| part(shape, &name)), name));
             let Some((inner, name)) = both.find(|([a, b], _)| a != b) else {
                 return Difference {
                     path,
@@ -88,9 +88,10 @@ impl Difference {
                     is_new_field,
                 };
             };
-            is_new_field |=
-                old.is_some_and(|it| matches!(it, Shape::Struct(_)) && part(it, &name).is_none());
-            old = old.and_then(|it| part(it, &name));
+            is_new_field |= old.is_some_and(|shape| {
+                matches!(shape, Shape::Struct(_)) && part(shape, &name).is_none()
+            });
+            old = old.and_then(|shape| part(shape, &name));
             let [Some(a), Some(b)] = inner else {
                 return match pair {
                     // For a variant, or an option, the whole value says more than the key that is missing.
@@ -101,7 +102,7 @@ impl Difference {
                     },
                     _ => Difference {
                         path: path + &name,
-                        values: inner.map(|it| it.map_or("missing".to_owned(), show)),
+                        values: inner.map(|shape| shape.map_or("missing".to_owned(), show)),
                         is_new_field,
                     },
                 };

@@ -58,7 +58,11 @@ impl<S: Storage> Recorded<'_, S> {
     }
 
     fn record(&self, command: &S::Command, at: &At) {
-        if self.stops_at.iter().any(|it| it(&self.state, command, at)) {
+        if self
+            .stops_at
+            .iter()
+            .any(|stops| stops(&self.state, command, at))
+        {
             std::panic::resume_unwind(Box::new(DECLARED_STOP));
         }
         let (steps, seen) = &mut *self.tape.0.borrow_mut();

@@ -62,7 +62,7 @@ fn stop(action: &str) -> impl Fn(String) -> Finding {
 }
 
 fn describe(command: &impl serde::Serialize) -> String {
-    Shape::of(command).map_or_else(|it| it.to_string(), |it| show(&it))
+    Shape::of(command).map_or_else(|error| error.to_string(), |shape| show(&shape))
 }
 
 /// Steps, the last of which has failed.
@@ -148,7 +148,7 @@ impl<'a, S: Storage, P: Default> Pair<'a, S, P> {
             Step::FireAlarms(at) => return self.fire_alarms(*at),
         }
         if self.is_active {
-            (self.states.iter()).try_for_each(|it| self.check.invariants_hold(it))?;
+            (self.states.iter()).try_for_each(|state| self.check.invariants_hold(state))?;
         }
         let hash = |state| (self.check.fingerprint(state)).map_err(stop("hash its state"));
         let fingerprint = hash(&self.states[0])?;
@@ -169,7 +169,8 @@ impl<'a, S: Storage, P: Default> Pair<'a, S, P> {
         let (state, mut previous, mut repeats) = (&mut self.states[0], None, 0);
         for _ in 0..MAX_FINAL_ALARMS {
             let alarm = attempt(|| Ok(state.alarm())).map_err(stop("set its alarm"))?;
-            let alarm = alarm.filter(|(due, it)| *due < NEVER && S::needs(it) <= at.version);
+            let alarm =
+                alarm.filter(|(due, command)| *due < NEVER && S::needs(command) <= at.version);
             let hash = (self.check.fingerprint(state)).map_err(stop("hash its state"))?;
             let (Some((due, command)), Some(hash)) = (alarm, hash) else {
                 break;
@@ -197,8 +198,13 @@ impl<'a, S: Storage, P: Default> Pair<'a, S, P> {
     fn divergence(&self, results: &[Shape]) -> Finding {
         let detail = match (self.states.each_ref().map(self.check.shape), results) {
             ([Some(a), Some(b)], _) if a != b => {
-                let it = Difference::between([&a, &b], None);
-                format!("{} ({} and {})", it.place(), it.values[0], it.values[1])
+                let difference = Difference::between([&a, &b], None);
+                format!(
+                    "{} ({} and {})",
+                    difference.place(),
+                    difference.values[0],
+                    difference.values[1]
+                )
             }
             (_, [a, b]) if a != b => format!("a result ({} and {})", show(a), show(b)),
             _ => "their fingerprints".to_owned(),
@@ -236,9 +242,9 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
         steps: &[Step<S::Command>],
         coverage: &mut Coverage,
     ) -> Result<(), Failed<S::Command>> {
-        let mut pair = Pair::open(self, image).map_err(|it| (Vec::new(), it))?;
+        let mut pair = Pair::open(self, image).map_err(|finding| (Vec::new(), finding))?;
         steps.iter().enumerate().try_for_each(|(last, step)| {
-            (pair.take(step, coverage)).map_err(|it| (steps[..=last].to_vec(), it))
+            (pair.take(step, coverage)).map_err(|finding| (steps[..=last].to_vec(), finding))
         })
     }
 
@@ -248,7 +254,7 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
         random: &mut Random,
         coverage: &mut Coverage,
     ) -> Result<(), Failed<S::Command>> {
-        let mut pair = Pair::open(self, None).map_err(|it| (Vec::new(), it))?;
+        let mut pair = Pair::open(self, None).map_err(|finding| (Vec::new(), finding))?;
         let (mut steps, mut delayed, mut clock) = (Vec::new(), Vec::new(), Clock::default());
         let mut at = At::new(1, clock.now);
         for _ in 0..length {
@@ -271,11 +277,11 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
             for step in loads.then_some(Step::LoadSnapshot).into_iter().chain(apply) {
                 let result = pair.take(&step, coverage);
                 steps.push(step);
-                result.map_err(|it| (std::mem::take(&mut steps), it))?;
+                result.map_err(|finding| (std::mem::take(&mut steps), finding))?;
             }
         }
         steps.push(Step::FireAlarms(at));
-        pair.fire_alarms(at).map_err(|it| (steps, it))
+        pair.fire_alarms(at).map_err(|finding| (steps, finding))
     }
 
     /// Removes ever smaller runs of steps, as long as the rest fails in the same way.
@@ -288,7 +294,9 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
                 let rest = [&best.0[..start], &best.0[end..]].concat();
                 spent += rest.len();
                 let failed = self.replay(image, &rest, &mut Coverage::default()).err();
-                best = failed.filter(|it| it.1.kind == best.1.kind).unwrap_or(best);
+                best = failed
+                    .filter(|failed| failed.1.kind == best.1.kind)
+                    .unwrap_or(best);
                 end = start.min(best.0.len().saturating_sub(1));
             }
             size = (size / 2).max(usize::from(best.0.len() < before));
@@ -348,7 +356,7 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
         steps: Vec<Step<S::Command>>,
         coverage: &mut Coverage,
     ) -> Result<(), String> {
-        (self.replay(None, &steps, coverage)).map_err(|it| self.explain(None, it))
+        (self.replay(None, &steps, coverage)).map_err(|failed| self.explain(None, failed))
     }
 }
 
@@ -361,6 +369,6 @@ impl<S: Storage, P: Default> Judge<S::Command> for (&Check<'_, S, P>, Coverage) 
         let ((check, coverage), mut random) = (self, Random::new(seed, Stream::Script));
         (LENGTHS.into_iter())
             .try_for_each(|length| check.generate(length, &mut random, coverage))
-            .map_err(|it| check.explain(None, it))
+            .map_err(|failed| check.explain(None, failed))
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn next_command<S: StateMachine>(
     random: &mut Random,
 ) -> S::Command {
     let alarm = state.alarm();
-    clock.advance(random, alarm.as_ref().map(|it| it.0));
+    clock.advance(random, alarm.as_ref().map(|alarm| alarm.0));
     if let Some((due, command)) = alarm
         && due <= clock.now
         && random.chance(ALARM_IS_FIRST)

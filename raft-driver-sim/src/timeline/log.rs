@@ -61,7 +61,10 @@ pub struct Mark {
 /// The last entry of `term` between `first` and `last`, or `None` if `first` has another term. This is a binary search, because a log may
 /// hold billions of entries.
 fn last_of_term(log: &Log, term: u64, first: u64, last: u64) -> Option<u64> {
-    let is_of_term = |index| log.term_at(LogIndex(index)).is_some_and(|it| it.0 == term);
+    let is_of_term = |index| {
+        log.term_at(LogIndex(index))
+            .is_some_and(|found| found.0 == term)
+    };
     if !is_of_term(first) {
         return None;
     }

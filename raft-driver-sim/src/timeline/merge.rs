@@ -161,7 +161,11 @@ mod tests {
             recording(2, 1_050, vec![(10, receive)]),
         ])
         .expect("they fit");
-        let times: Vec<(u64, u64)> = merged.records.iter().map(|r| (r.node.0, r.t)).collect();
+        let times: Vec<(u64, u64)> = merged
+            .records
+            .iter()
+            .map(|record| (record.node.0, record.t))
+            .collect();
         assert_eq!(times, [(1, 100), (2, 101)]);
     }
 

@@ -44,8 +44,8 @@ pub(super) fn read(world: &mut World<impl Observer>, node: NodeId) -> bool {
         let has_lease = process.node.lease().valid_at(local) == Some(state.current_term());
         world.reads += 1;
         let number = (!has_lease).then_some(world.reads);
-        world.checker.conform(world.now, index, |it, id| {
-            number.map_or(Ok(()), |number| it.read_began(id, number, state))
+        world.checker.conform(world.now, index, |conformance, id| {
+            number.map_or(Ok(()), |number| conformance.read_began(id, number, state))
         });
         process.reads.push_back(PendingRead {
             read,

@@ -101,7 +101,9 @@ fn carry_out_pending(world: &mut World<impl Observer>, index: usize) {
 
 fn carry_out(world: &mut World<impl Observer>, index: usize, action: Action, local: LocalTime) {
     world.observe(index, Observation::Action(&action));
-    (world.checker).conform(world.now, index, |it, id| it.executed(id, &action));
+    (world.checker).conform(world.now, index, |conformance, id| {
+        conformance.executed(id, &action)
+    });
     match action {
         Action::Persist(hard_state) => {
             let machine = &mut world.machines[index];

@@ -83,11 +83,11 @@ pub(super) fn start(world: &mut World<impl Observer>, index: usize) {
         Ok(node) => {
             let state = node.raft().state();
             if let Some(log) = machine.log.as_ref().map(LogDisk::written) {
-                world.checker.conform(world.now, index, |it, id| {
+                world.checker.conform(world.now, index, |conformance, id| {
                     if starts > 0 {
-                        it.restarted(id, &durable, log.base(), log.last())?;
+                        conformance.restarted(id, &durable, log.base(), log.last())?;
                     }
-                    it.stepped(id, None, node.latest_step(), state)
+                    conformance.stepped(id, None, node.latest_step(), state)
                 });
             }
             if world.settings.check {

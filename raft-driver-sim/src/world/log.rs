@@ -76,7 +76,10 @@ impl LogDisk {
     }
 
     pub(crate) fn write(&mut self, append: &Append, batch: Batch) {
-        let bytes: Vec<Option<[u8; 8]>> = batch.iter().map(|it| it.map(u64::to_le_bytes)).collect();
+        let bytes: Vec<Option<[u8; 8]>> = batch
+            .iter()
+            .map(|command| command.map(u64::to_le_bytes))
+            .collect();
         self.unwritten.add(append, &bytes);
         self.written.write(append, batch);
     }

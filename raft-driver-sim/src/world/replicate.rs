@@ -85,7 +85,9 @@ pub(super) fn write_log(
 ) {
     let action = raft_core::Action::Log(LogAction::Append(*append));
     world.observe(index, Observation::Action(&action));
-    (world.checker).conform(world.now, index, |it, id| it.executed(id, &action));
+    (world.checker).conform(world.now, index, |conformance, id| {
+        conformance.executed(id, &action)
+    });
     let Some(log) = &mut world.machines[index].log else {
         return;
     };
@@ -174,8 +176,8 @@ pub(super) fn serve_reads(world: &mut World<impl Observer>, index: usize) {
             Ok(Some(needed)) if process.applied >= needed => {
                 let applied = process.applied;
                 world.stats.reads += 1;
-                world.checker.conform(world.now, index, |it, id| {
-                    number.map_or(Ok(()), |read| it.read_served(id, read, applied))
+                world.checker.conform(world.now, index, |conformance, id| {
+                    number.map_or(Ok(()), |read| conformance.read_served(id, read, applied))
                 });
                 logs::read_served(&mut world.checker, world.now, index, applied, committed);
             }

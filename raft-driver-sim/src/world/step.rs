@@ -41,8 +41,8 @@ pub(super) fn stepped(
             config: raft.config(),
             local,
         };
-        world.checker.conform(world.now, index, |it, id| {
-            it.stepped(id, Some(event), step.actions, step.state)
+        world.checker.conform(world.now, index, |conformance, id| {
+            conformance.stepped(id, Some(event), step.actions, step.state)
         });
         transitions::stepped(&mut world.checker, world.now, index, &step);
         for action in step.actions {

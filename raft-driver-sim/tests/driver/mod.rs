@@ -91,7 +91,7 @@ fn explanations(mistake: Mistake) -> impl Iterator<Item = String> {
 fn each_mistake_is_found_within_the_default_seeds_in_ci() {
     for (mistake, expected) in MISTAKES {
         assert!(
-            explanations(mistake).any(|it| it.contains(expected)),
+            explanations(mistake).any(|explanation| explanation.contains(expected)),
             "{mistake:?}"
         );
     }
@@ -104,7 +104,10 @@ fn each_mistake_is_found_by_several_seeds() {
     const SEVERAL: usize = 5;
     let count = |(mistake, expected): (Mistake, &str)| {
         let found: Vec<String> = explanations(mistake).collect();
-        let usual = found.iter().filter(|it| it.contains(expected)).count();
+        let usual = found
+            .iter()
+            .filter(|explanation| explanation.contains(expected))
+            .count();
         println!(
             "{mistake:?}: {} seeds fail, {usual} of them with {expected:?}",
             found.len()

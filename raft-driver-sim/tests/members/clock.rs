@@ -25,7 +25,7 @@ impl StateMachine for Timer {
 
     fn apply(&mut self, delay: Option<Duration>, at: &At) -> Duration {
         let running = self.0.filter(|due| *due > at.time);
-        self.0 = delay.map(|it| at.time + it).or(running);
+        self.0 = delay.map(|delay| at.time + delay).or(running);
         at.time
     }
 
@@ -93,8 +93,8 @@ impl Clocked {
     }
 
     fn entries_in(&mut self, time: Duration) -> u64 {
-        let last = |it: &Clocked| {
-            it.cluster
+        let last = |test: &Clocked| {
+            test.cluster
                 .member(VOTERS[0])
                 .unwrap()
                 .member()
@@ -191,14 +191,14 @@ fn state<'a>(cluster: &'a Cluster<'_, Timer>, node: NodeId) -> &'a State {
 
 #[track_caller]
 fn until(cluster: &mut Cluster<'_, Timer>, holds: impl Fn(&Cluster<'_, Timer>) -> bool) {
-    assert!(cluster.run_until(MINUTE, |it| holds(it)).unwrap());
+    assert!(cluster.run_until(MINUTE, |cluster| holds(cluster)).unwrap());
 }
 
 /// A leader that has forgotten a minute stores a request alone. The next one remembers it, and crashes before its first commit. If
 /// the first one returned and continued from that time, a lock in its request would expire at once.
 #[test]
 fn a_leader_without_a_commit_does_not_spread_its_time() {
-    let leads = |it: &Cluster<'_, Timer>, node| it.view(node).unwrap().tenure.is_some();
+    let leads = |cluster: &Cluster<'_, Timer>, node| cluster.view(node).unwrap().tenure.is_some();
     let mut clocked = Clocked::new(&Setup::default(), None);
     clocked.run(MINUTE);
     let forgetful = clocked.leader();
@@ -210,9 +210,11 @@ fn a_leader_without_a_commit_does_not_spread_its_time() {
     cluster.admin(voter, Admin::SetPaused(true));
     let shared = state(cluster, voter).last_log();
 
-    until(cluster, |it| state(it, voter).current_term() > shared.term);
+    until(cluster, |cluster| {
+        state(cluster, voter).current_term() > shared.term
+    });
     cluster.set_cut(forgetful, voter, true);
-    until(cluster, |it| leads(it, forgetful));
+    until(cluster, |cluster| leads(cluster, forgetful));
     cluster.run_for(2 * T).unwrap();
     let stored = state(cluster, forgetful).last_log().index.0 - shared.index.0;
     assert!(stored > 1, "its request for a session is not in its log");
@@ -222,14 +224,16 @@ fn a_leader_without_a_commit_does_not_spread_its_time() {
     let cluster = &mut clocked.cluster;
     cluster.admin(voter, Admin::SetPaused(true));
     cluster.partition(&[forgetful]);
-    until(cluster, |it| leads(it, informed));
+    until(cluster, |cluster| leads(cluster, informed));
     cluster.disconnect(voter, informed);
-    until(cluster, |it| state(it, voter).leader() == Some(informed));
+    until(cluster, |cluster| {
+        state(cluster, voter).leader() == Some(informed)
+    });
     cluster.crash(informed, Crash::Kill);
     cluster.partition(&[informed]);
     assert_eq!(state(cluster, voter).last_log(), shared);
 
-    until(cluster, |it| leads(it, forgetful));
+    until(cluster, |cluster| leads(cluster, forgetful));
     let time = cluster.call(forgetful, &None, TIMEOUT).unwrap().unwrap();
     assert!(time < MINUTE, "the time has jumped to {time:?}");
 }

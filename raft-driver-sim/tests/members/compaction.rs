@@ -10,8 +10,8 @@ use super::helpers::{
 
 fn await_reply(cluster: &mut Nodes, token: Token) -> Result<LogIndex, CompactError> {
     let mut reply = None;
-    run_until(cluster, |it| {
-        reply = it.reply(token);
+    run_until(cluster, |cluster| {
+        reply = cluster.reply(token);
         reply.is_some()
     });
     match reply {

@@ -148,7 +148,9 @@ fn foreign() -> Contents {
 }
 
 fn is_ready(hosts: &Hosts, node: NodeId) -> bool {
-    let log = hosts.member(node).and_then(|it| it.member().stats().log);
+    let log = hosts
+        .member(node)
+        .and_then(|running| running.member().stats().log);
     log.is_some_and(|log| log.is_ready(node))
 }
 
@@ -161,7 +163,11 @@ fn a_node_that_joins_keeps_the_files_of_another_cluster_and_overwrites_those_of_
     hosts.expect_error(D, "written in another cluster");
     hosts.settings_mut(D).start = Start::Join;
     hosts.start(D);
-    assert!(hosts.run_until(WITHIN, |it| it.view(D).is_none()).unwrap());
+    assert!(
+        hosts
+            .run_until(WITHIN, |cluster| cluster.view(D).is_none())
+            .unwrap()
+    );
     assert_eq!(*files[3].borrow(), foreign);
     hosts.run_for(WITHIN / 10).unwrap();
     files[3].replace(files[0].borrow().clone());
@@ -185,7 +191,11 @@ fn a_node_that_joins_keeps_files_that_may_hold_data_which_was_never_replicated()
         hosts.expect_error(D, "may hold data that the cluster does not have");
         hosts.settings_mut(D).start = Start::Join;
         hosts.start(D);
-        assert!(hosts.run_until(WITHIN, |it| it.view(D).is_none()).unwrap());
+        assert!(
+            hosts
+                .run_until(WITHIN, |cluster| cluster.view(D).is_none())
+                .unwrap()
+        );
         assert_eq!(*files[3].borrow(), own);
     }
 }
@@ -202,10 +212,11 @@ fn a_node_that_heals_overwrites_its_former_files_even_if_it_crashes_before_the_l
         let former = files[2].borrow().clone();
         hosts.start(C);
         if crashes {
-            let is_admitted = |it: &mut Hosts| it.member(C).unwrap().member().identity().is_some();
+            let is_admitted =
+                |cluster: &mut Hosts| cluster.member(C).unwrap().member().identity().is_some();
             assert!(hosts.run_until(WITHIN, is_admitted).unwrap());
             hosts.set_stalled(C, Lane::Apply, true);
-            let has_snapshot = |it: &mut Hosts| snapshot(it, C) > LogIndex(0);
+            let has_snapshot = |cluster: &mut Hosts| snapshot(cluster, C) > LogIndex(0);
             assert!(hosts.run_until(WITHIN, has_snapshot).unwrap());
             hosts.run_for(WITHIN / 10).unwrap();
             assert_eq!(*files[2].borrow(), former);
@@ -213,7 +224,11 @@ fn a_node_that_heals_overwrites_its_former_files_even_if_it_crashes_before_the_l
             hosts.heal(C);
             hosts.start(C);
         }
-        assert!(hosts.run_until(WITHIN, |it| is_ready(it, C)).unwrap());
+        assert!(
+            hosts
+                .run_until(WITHIN, |cluster| is_ready(cluster, C))
+                .unwrap()
+        );
         assert_eq!(hosts.read(C, WITHIN).unwrap().rows, [7; 3]);
 
         // A restart refuses the files of another cluster.
@@ -267,7 +282,9 @@ fn a_recovery_keeps_the_database_but_refuses_one_that_is_ahead_of_the_log() {
         twin.run_for(WITHIN / 10).unwrap();
         files[2].take()
     };
-    hosts.node_ids().for_each(|it| hosts.crash(it, Crash::Kill));
+    hosts
+        .node_ids()
+        .for_each(|node| hosts.crash(node, Crash::Kill));
     let (disk, random) = (hosts.disk(C).clone(), Random::new(1, Stream::Script));
     assert!(recover(Arc::new(disk), Box::new(random), Duration::ZERO, |_| true).unwrap());
     hosts.expect_error(C, "old copy");

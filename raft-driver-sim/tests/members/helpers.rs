@@ -55,11 +55,12 @@ pub(super) fn run_until(cluster: &mut Nodes, condition: impl FnMut(&mut Nodes) -
 /// Waits for a leader with a valid lease.
 #[track_caller]
 pub(super) fn leader(cluster: &mut Nodes) -> (NodeId, Term) {
-    let find = |it: &Nodes| {
-        it.leader()
-            .and_then(|node| Some((node, lease_term(it, node)?)))
+    let find = |cluster: &Nodes| {
+        cluster
+            .leader()
+            .and_then(|node| Some((node, lease_term(cluster, node)?)))
     };
-    run_until(cluster, |it| find(it).is_some());
+    run_until(cluster, |cluster| find(cluster).is_some());
     find(cluster).unwrap()
 }
 
@@ -92,7 +93,7 @@ pub(super) fn state_file_before_first_term<S: Storage>(
     node: NodeId,
 ) -> Vec<u8> {
     let has_bootstrapped =
-        |it: &mut Cluster<'_, S>| it.member(node).unwrap().member().identity().is_some();
+        |cluster: &mut Cluster<'_, S>| cluster.member(node).unwrap().member().identity().is_some();
     assert!(hosts.run_until(TIMEOUT, has_bootstrapped).unwrap());
     hosts.partition(&[node]);
     hosts.run_for(2 * T).unwrap();
@@ -116,16 +117,20 @@ pub(super) fn each_follower() -> impl Iterator<Item = (usize, NodeId)> {
 /// Moves the leadership to a node, and lets it hear its followers.
 #[track_caller]
 pub(super) fn lead<S: Storage>(cluster: &mut Cluster<'_, S>, node: NodeId) {
-    let holder = |it: &Cluster<'_, S>| it.leader().filter(|id| lease_term(it, *id).is_some());
+    let holder = |cluster: &Cluster<'_, S>| {
+        cluster
+            .leader()
+            .filter(|id| lease_term(cluster, *id).is_some())
+    };
     cluster
-        .run_until(TIMEOUT, |it| holder(it).is_some())
+        .run_until(TIMEOUT, |cluster| holder(cluster).is_some())
         .unwrap();
     let current = holder(cluster).expect("a leader");
     cluster.run_for(4 * T).unwrap();
     cluster.admin(current, Admin::Transfer(Some(node)));
     assert!(
         cluster
-            .run_until(TIMEOUT, |it| holder(it) == Some(node))
+            .run_until(TIMEOUT, |cluster| holder(cluster) == Some(node))
             .unwrap()
     );
     cluster.run_for(4 * T).unwrap();
@@ -134,8 +139,10 @@ pub(super) fn lead<S: Storage>(cluster: &mut Cluster<'_, S>, node: NodeId) {
 /// Waits for the first leader other than this one.
 #[track_caller]
 pub(super) fn successor_of<S: Storage>(cluster: &mut Cluster<'_, S>, node: NodeId) -> NodeId {
-    let find = |it: &Cluster<'_, S>| it.leader().filter(|id| *id != node);
-    cluster.run_until(TIMEOUT, |it| find(it).is_some()).unwrap();
+    let find = |cluster: &Cluster<'_, S>| cluster.leader().filter(|id| *id != node);
+    cluster
+        .run_until(TIMEOUT, |cluster| find(cluster).is_some())
+        .unwrap();
     find(cluster).expect("a successor")
 }
 

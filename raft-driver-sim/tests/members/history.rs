@@ -41,9 +41,9 @@ fn a_replay_has_the_states_and_sessions_of_the_members_across_retries_and_leader
     let mut cluster = Ledger::cluster(&Setup::default(), 1).unwrap();
     let states = Rc::new(RefCell::new(BTreeMap::new()));
     let seen = Rc::clone(&states);
-    cluster.compare_by(move |it| {
+    cluster.compare_by(move |replica| {
         seen.borrow_mut()
-            .insert(it.applied().index, it.fingerprint().unwrap());
+            .insert(replica.applied().index, replica.fingerprint().unwrap());
         Ok(0)
     });
     for round in 0..4 {
@@ -200,8 +200,10 @@ fn a_backup_names_the_first_acknowledged_command_that_it_omits_although_requests
         cluster.run_for(T / 10).unwrap();
     }
     let history = stop(&mut cluster, node);
-    let indexes = history.entries::<Ledger>().map(|it| it.unwrap().index.0);
-    let omitted = Vec::from_iter(indexes.filter(|it| *it >= first));
+    let indexes = history
+        .entries::<Ledger>()
+        .map(|result| result.unwrap().index.0);
+    let omitted = Vec::from_iter(indexes.filter(|index| *index >= first));
     for &index in &omitted[..3] {
         let warnings = warnings(&before(&history, index).unwrap());
         let expected = ReplayWarning::LaterCommandFinished(LogIndex(index));

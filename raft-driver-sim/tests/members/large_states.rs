@@ -49,7 +49,7 @@ impl StateMachine for Text {
 fn install(length: usize, is_decodable: bool) -> Option<u32> {
     IS_DECODABLE.set(true);
     let mut cluster = Cluster::new(&Setup::default(), 1, |_| Text::default(), None).unwrap();
-    cluster.compare_by(|it| Ok(it.state().0.len() as u64));
+    cluster.compare_by(|replica| Ok(replica.state().0.len() as u64));
     let former = cluster.elect(TIMEOUT).unwrap();
     cluster.call(former, &1, TIMEOUT).unwrap().unwrap();
     // The first comparison clones the state.

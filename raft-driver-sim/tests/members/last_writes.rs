@@ -17,9 +17,9 @@ const REFUSED: Result<(), CommandError> = Err(CommandError::Refused(Refusal::Ful
 
 /// All voters run a program, and this one leads.
 fn cluster(leader: NodeId) -> Nodes {
-    let mut cluster = bootstrap_with(|it| {
-        it.stop_timeout = Some(2 * STOP_TIME);
-        it.limits.log = RESERVE;
+    let mut cluster = bootstrap_with(|settings| {
+        settings.stop_timeout = Some(2 * STOP_TIME);
+        settings.limits.log = RESERVE;
     });
     for node in VOTERS {
         cluster.run_program(node, STOP_TIME);
@@ -33,11 +33,13 @@ fn cluster(leader: NodeId) -> Nodes {
 fn fill(cluster: &mut Nodes, node: NodeId, left: u64) {
     let disk = cluster.disk(node);
     disk.set_capacity(disk.used() + left);
-    run_until(cluster, |it| !log_status(it, node).has_room);
+    run_until(cluster, |cluster| !log_status(cluster, node).has_room);
 }
 
 fn await_stop(cluster: &mut Nodes, leader: NodeId) {
-    run_until(cluster, |it| it.view(leader).unwrap().handing_over);
+    run_until(cluster, |cluster| {
+        cluster.view(leader).unwrap().handing_over
+    });
 }
 
 fn save(cluster: &mut Nodes, node: NodeId, bytes: usize) -> Result<(), CommandError> {
@@ -60,8 +62,8 @@ fn a_program_saves_while_followers_refuse_and_so_does_the_next_one() {
             }
             cluster.run_for(T).unwrap();
         }
-        run_until(&mut cluster, |it| {
-            it.leader().is_some_and(|it| it != leader)
+        run_until(&mut cluster, |cluster| {
+            cluster.leader().is_some_and(|other| other != leader)
         });
         cluster.run_for(8 * T).unwrap();
         assert_eq!(save(&mut cluster, leader, 100), REFUSED);
@@ -79,14 +81,16 @@ fn other_writers_on_the_leader_are_refused_at_the_limit_of_its_admission() {
     await_stop(&mut cluster, leader);
     let began = cluster.now();
     let mut results = (2..).map(|key| cluster.call(leader, &Write::put(key, 2_000), T));
-    let accepted = results.position(|it| it.unwrap().is_err()).unwrap();
+    let accepted = results.position(|result| result.unwrap().is_err()).unwrap();
     assert!((4..20).contains(&accepted), "{accepted}");
     // The write that does not fit has ended at once.
     assert!(cluster.now().since(began) < T);
     assert_eq!(save(&mut cluster, leader, 100), REFUSED);
     let deletion = cluster.call(leader, &Write::clear(), TIMEOUT);
     deletion.unwrap().unwrap();
-    run_until(&mut cluster, |it| !it.view(leader).unwrap().handing_over);
+    run_until(&mut cluster, |cluster| {
+        !cluster.view(leader).unwrap().handing_over
+    });
     cluster.run_for(8 * T).unwrap();
     write(&mut cluster, others(leader)[0]);
 }

@@ -486,7 +486,9 @@ fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_ne
         assert_eq!(cluster.elect(WITHIN)?, next);
         cluster.run_for(2 * SECOND)?;
         assert_eq!(
-            cluster.member(small).map(|it| it.machine().applied().0),
+            cluster
+                .member(small)
+                .map(|running| running.machine().applied().0),
             Some(0)
         );
         cluster.heal(next);
@@ -565,9 +567,12 @@ fn a_removal_does_not_leave_the_commits_to_a_follower_that_turns_out_to_be_full(
             .is_err()
     );
     assert_eq!(
-        cluster
-            .member(leader)
-            .map(|it| it.member().state().membership().voters().count()),
+        cluster.member(leader).map(|running| running
+            .member()
+            .state()
+            .membership()
+            .voters()
+            .count()),
         Some(3)
     );
     cluster.heal(small);
@@ -736,11 +741,17 @@ fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry_in_c
         let (mut cluster, [_, small, _]) = with_lagging_follower(values)?;
         cluster.set_job_time(small, Lane::Image, SECOND * 3 / 10..=SECOND * 3 / 10);
         let mut snapshots = BTreeSet::new();
-        let has_caught_up = cluster.run_until(WITHIN, |it| {
-            let names = it.disk(small).files("snapshots/").into_iter();
-            snapshots.extend(names.map(|it| it.0).filter(|it| !it.ends_with(".part")));
-            let ledger = it.member(small).and_then(|it| it.machine().state().ok());
-            ledger.is_some_and(|it| it.count() == 155)
+        let has_caught_up = cluster.run_until(WITHIN, |cluster| {
+            let names = cluster.disk(small).files("snapshots/").into_iter();
+            snapshots.extend(
+                names
+                    .map(|file| file.0)
+                    .filter(|name| !name.ends_with(".part")),
+            );
+            let ledger = cluster
+                .member(small)
+                .and_then(|running| running.machine().state().ok());
+            ledger.is_some_and(|ledger| ledger.count() == 155)
         })?;
         // Catching up by entries would take up to eleven.
         assert!(
@@ -757,10 +768,13 @@ fn a_snapshot_that_entries_have_overtaken_gives_its_space_back_in_ci() -> Result
     let (mut cluster, [former, small, next]) = with_lagging_follower(140)?;
     // The first snapshot replaces entries that the leader has deleted.
     let outdated = cluster.disk(small).files("snapshots/").remove(0);
-    cluster.run_until(WITHIN, |it| !it.disk(small).files("").contains(&outdated))?;
+    cluster.run_until(WITHIN, |cluster| {
+        !cluster.disk(small).files("").contains(&outdated)
+    })?;
     cluster.set_job_time(next, Lane::Transfer, SECOND / 4..=SECOND / 4);
     let is_half = |(name, bytes): &(String, u64)| name.ends_with(".part") && *bytes > 3 * SEGMENT;
-    let has_half = |it: &mut Cluster<'_, Ledger>| it.disk(small).files("").iter().any(is_half);
+    let has_half =
+        |cluster: &mut Cluster<'_, Ledger>| cluster.disk(small).files("").iter().any(is_half);
     assert!(cluster.run_until(3 * WITHIN, has_half)?);
     cluster.disk(small).set_capacity(u64::MAX);
     cluster.start(former);
@@ -794,13 +808,15 @@ fn a_former_leader_with_a_long_uncommitted_tail_deletes_its_state_and_catches_up
             cluster.call(leader, &Write::put(0, 78_000), WITHIN)??;
             cluster.run_for(3 * SECOND)?;
         }
-        let last = |it: &Cluster<'_, Ledger>, id| {
-            it.member(id).map(|it| it.member().state().last_log().index)
+        let last = |cluster: &Cluster<'_, Ledger>, id| {
+            cluster
+                .member(id)
+                .map(|running| running.member().state().last_log().index)
         };
         assert!(last(&cluster, small) > last(&cluster, leader));
         cluster.disconnect(leader, small);
         cluster.partition(&[]);
-        assert!(cluster.run_until(WITHIN, |it| it.disk(small).used() < LEFT as u64)?);
+        assert!(cluster.run_until(WITHIN, |cluster| cluster.disk(small).used() < LEFT as u64)?);
         if restarts {
             cluster.crash(small, Crash::PowerCut);
             cluster.start(small);
@@ -824,7 +840,7 @@ fn a_state_that_keeps_shrinking_starves_no_follower_in_ci() -> Result {
         cluster.call(leader, &Write::put(key, VALUE), WITHIN)??;
     }
     let token = cluster.admin(leader, Admin::Compact);
-    assert!(cluster.run_until(WITHIN, |it| it.reply(token).is_some())?);
+    assert!(cluster.run_until(WITHIN, |cluster| cluster.reply(token).is_some())?);
     cluster.set_bandwidth(follower, 18_000);
     cluster.start(follower);
     for _ in 0..12 {
@@ -852,8 +868,8 @@ fn open_a_session_on_a_full_disk(mut setup: Setup) -> Result {
     let leader = cluster.elect(WITHIN)?;
     cluster.run_for(2 * SECOND)?;
     let follower = NodeId((leader.0 + 1) % 3);
-    let last = |it: &Cluster<'_, Ledger>| {
-        let member = it.member(leader).unwrap().member();
+    let last = |cluster: &Cluster<'_, Ledger>| {
+        let member = cluster.member(leader).unwrap().member();
         member.state().last_log().index.0
     };
     let before = last(&cluster);
@@ -889,14 +905,14 @@ fn pause_a_download_twice(mut setup: Setup) -> Result {
     cluster.set_bandwidth(follower, 100_000);
     cluster.start(follower);
     for (bytes, pause) in [(50_000, timeout * 7 / 4), (100_000, 4 * timeout)] {
-        assert!(cluster.run_until(WITHIN, |it| it.disk(follower).used() > bytes)?);
+        assert!(cluster.run_until(WITHIN, |cluster| cluster.disk(follower).used() > bytes)?);
         cluster.set_stalled(leader, Lane::Transfer, true);
         cluster.run_for(pause)?;
         cluster.set_stalled(leader, Lane::Transfer, false);
     }
     assert_eq!(cluster.read(follower, WITHIN)?.bytes(), 200 * VALUE);
     let (names, reached) = cluster.member(follower).unwrap().member().markers();
-    let has = |name| reached >> names.iter().position(|it| *it == name).unwrap() & 1 == 1;
+    let has = |name| reached >> names.iter().position(|marker| *marker == name).unwrap() & 1 == 1;
     assert_eq!(has("DownloadTimedOut"), has("DownloadResumed"));
     Ok(())
 }

@@ -97,7 +97,7 @@ impl Site {
         self.0.admin(node, Admin::ShutDown(Work::Ended));
         assert!(
             self.0
-                .run_until(TIMEOUT, |it| it.view(node).is_none())
+                .run_until(TIMEOUT, |cluster| cluster.view(node).is_none())
                 .unwrap()
         );
     }
@@ -153,7 +153,7 @@ impl Site {
 
     fn leave_free(&self, node: NodeId, bytes: u64) {
         let disk = self.0.disk(node);
-        disk.set_capacity(disk.files("").iter().map(|it| it.1).sum::<u64>() + bytes);
+        disk.set_capacity(disk.files("").iter().map(|file| file.1).sum::<u64>() + bytes);
     }
 }
 

@@ -56,8 +56,8 @@ fn random_clusters_keep_all_invariants_in_ci() {
         "{totals:?}"
     );
     // Exemptions are counted, and leave most of the time checked.
-    assert!(totals.exemptions.values().any(|it| *it > 0));
-    let share = |it| totals.checked[&it].div_duration_f64(totals.simulated);
+    assert!(totals.exemptions.values().any(|count| *count > 0));
+    let share = |promise| totals.checked[&promise].div_duration_f64(totals.simulated);
     assert!(share(Promise::EqualStates) > 0.9, "{totals:?}");
     assert!(
         (0.01..0.9).contains(&share(Promise::KeepsLeader)),
@@ -66,7 +66,9 @@ fn random_clusters_keep_all_invariants_in_ci() {
     // Each run counts a marker once, and a few brief runs take only some of the rare branches.
     let runs = || totals.markers.values();
     assert!(
-        runs().any(|it| *it > 0) && runs().any(|it| *it == 0) && runs().all(|it| *it <= 8),
+        runs().any(|count| *count > 0)
+            && runs().any(|count| *count == 0)
+            && runs().all(|count| *count <= 8),
         "{totals:?}"
     );
 }
@@ -118,7 +120,7 @@ fn replay_to(script: &str, name: &str) {
         totals.faults.get(name),
     ];
     assert!(
-        counts.into_iter().flatten().any(|it| *it > 0),
+        counts.into_iter().flatten().any(|count| *count > 0),
         "{name} is not reached"
     );
 }
@@ -248,7 +250,7 @@ fn a_run_repeats_and_has_a_timeline_in_ci() {
         timeline
             .messages
             .iter()
-            .any(|it| it.entries > 0 && it.taken.is_some())
+            .any(|arrow| arrow.entries > 0 && arrow.taken.is_some())
     );
 }
 

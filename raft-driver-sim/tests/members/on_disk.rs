@@ -212,7 +212,7 @@ impl Database for List {
 
     fn holds_data(&self) -> io::Result<Option<bool>> {
         let can_tell = !self.place.0.borrow().cannot_tell;
-        Ok(can_tell.then(|| self.place.get().rows.iter().any(|it| *it != INITIAL_ROW)))
+        Ok(can_tell.then(|| self.place.get().rows.iter().any(|row| *row != INITIAL_ROW)))
     }
 
     fn free_space(&self) -> Option<u64> {
@@ -303,8 +303,9 @@ impl Test {
     #[track_caller]
     fn compact(&mut self, node: NodeId) {
         let token = self.hosts.admin(node, Admin::Compact);
-        let is_done =
-            |it: &mut Cluster<'_, _>| matches!(it.reply(token), Some(Reply::Compacted(Ok(_))));
+        let is_done = |cluster: &mut Cluster<'_, _>| {
+            matches!(cluster.reply(token), Some(Reply::Compacted(Ok(_))))
+        };
         assert!(self.hosts.run_until(TIMEOUT, is_done).unwrap());
     }
 
@@ -343,7 +344,10 @@ impl Test {
     }
 
     fn exports(&self) -> usize {
-        self.places.iter().map(|it| it.0.borrow().exports).sum()
+        self.places
+            .iter()
+            .map(|place| place.0.borrow().exports)
+            .sum()
     }
 
     fn has_snapshot_with_data(&self, node: NodeId) -> bool {
@@ -359,7 +363,7 @@ impl Test {
     fn recover(&mut self, node: NodeId) {
         VOTERS
             .into_iter()
-            .for_each(|it| self.hosts.crash(it, Crash::Kill));
+            .for_each(|voter| self.hosts.crash(voter, Crash::Kill));
         let (disk, random) = (
             self.hosts.disk(node).clone(),
             Random::new(1, Stream::Script),
@@ -396,9 +400,15 @@ fn the_log_is_compacted_without_a_copy_and_replays_what_a_power_cut_takes_back()
         assert_eq!(test.hosts.disk(node).files("founding"), []);
         test.cut_power(node);
     }
-    assert!(test.places.iter().any(|it| it.get().rows.len() <= MANY));
-    VOTERS.into_iter().for_each(|it| test.hosts.start(it));
-    VOTERS.into_iter().for_each(|it| test.expect_rows(it, MANY));
+    assert!(
+        test.places
+            .iter()
+            .any(|place| place.get().rows.len() <= MANY)
+    );
+    VOTERS.into_iter().for_each(|voter| test.hosts.start(voter));
+    VOTERS
+        .into_iter()
+        .for_each(|voter| test.expect_rows(voter, MANY));
     assert_eq!(test.exports(), 0);
 }
 
@@ -439,7 +449,11 @@ fn a_follower_imports_one_export_which_survives_a_power_cut_and_is_then_deleted(
     test.hosts.start(follower);
     test.expect_rows(follower, 1 + 2 * MANY);
     test.hosts.run_for(SETTLE).unwrap();
-    assert!(!VOTERS.iter().any(|it| test.has_snapshot_with_data(*it)));
+    assert!(
+        !VOTERS
+            .iter()
+            .any(|voter| test.has_snapshot_with_data(*voter))
+    );
     test.cut_power(follower);
     test.hosts.start(follower);
     test.expect_rows(follower, 1 + 2 * MANY);
@@ -481,8 +495,10 @@ fn a_foreign_database_is_refused_at_a_restart() {
 fn empty_directories_beside_used_databases_do_not_bootstrap() {
     let mut test = Test::with_rows(3);
     let leaders = test.hosts.leaders().len();
-    VOTERS.into_iter().for_each(|it| _ = test.hosts.wipe(it));
-    VOTERS.into_iter().for_each(|it| test.hosts.start(it));
+    VOTERS
+        .into_iter()
+        .for_each(|voter| _ = test.hosts.wipe(voter));
+    VOTERS.into_iter().for_each(|voter| test.hosts.start(voter));
     test.hosts.run_for(TIMEOUT).unwrap();
     assert_eq!(test.hosts.leaders().len(), leaders);
     assert_eq!(test.place(A).get().rows.len(), 4);
@@ -593,7 +609,7 @@ fn a_batch_without_space_is_rolled_back_and_applied_once_when_there_is_space() {
     set_error(&test, Some(ErrorKind::StorageFull));
     let ticket = test.hosts.propose(A, &7).unwrap();
     test.hosts.run_for(SETTLE).unwrap();
-    assert!(VOTERS.iter().all(|it| !test.status(*it).has_room));
+    assert!(VOTERS.iter().all(|voter| !test.status(*voter).has_room));
     assert_eq!(test.hosts.next_answer(A), None);
     assert_eq!(test.hosts.propose(A, &7), Err(Refusal::Full));
     // No checkpoint may claim that batch.
@@ -603,7 +619,9 @@ fn a_batch_without_space_is_rolled_back_and_applied_once_when_there_is_space() {
     test.hosts.run_for(SETTLE).unwrap();
     assert_eq!(test.hosts.next_answer(A), Some((ticket, Ok(5))));
     test.insert(B, 1);
-    VOTERS.into_iter().for_each(|it| test.expect_rows(it, 5));
+    VOTERS
+        .into_iter()
+        .for_each(|voter| test.expect_rows(voter, 5));
 }
 
 #[test]
@@ -612,7 +630,7 @@ fn a_database_that_reports_little_free_space_accepts_only_deletions() {
     let report = |test: &mut Test, bytes| {
         test.places
             .iter()
-            .for_each(|it| it.0.borrow_mut().free_space = Some(bytes));
+            .for_each(|place| place.0.borrow_mut().free_space = Some(bytes));
         test.hosts.call(A, &POP, TIMEOUT).unwrap().unwrap();
         test.hosts.run_for(SETTLE).unwrap();
         test.hosts.call(A, &7, TIMEOUT).unwrap()
@@ -748,10 +766,14 @@ fn a_database_takes_over_the_files_of_a_storage_implementation_but_not_the_rever
         test.insert(B, 1);
         VOTERS
             .into_iter()
-            .for_each(|it| test.expect_rows(it, count + 1));
+            .for_each(|voter| test.expect_rows(voter, count + 1));
         test.hosts.run_for(SETTLE).unwrap();
         assert_eq!(test.exports(), 0);
-        assert!(!VOTERS.iter().any(|it| test.has_snapshot_with_data(*it)));
+        assert!(
+            !VOTERS
+                .iter()
+                .any(|voter| test.has_snapshot_with_data(*voter))
+        );
         let refused = Replica::open(Saving(test.place(A).open())).err().unwrap();
         assert!(refused.to_string().contains("OnDisk"), "{refused}");
     }

@@ -35,12 +35,14 @@ fn a_crash_of_the_leader_only_delays_commands() {
         if round == 1 {
             // The leader has committed a command whose result the followers do not know yet.
             let before = log_status(&cluster, first).commit;
-            run_until(&mut cluster, |it| log_status(it, first).commit > before);
+            run_until(&mut cluster, |cluster| {
+                log_status(cluster, first).commit > before
+            });
             cluster.crash(first, Crash::Kill);
         }
         for (node, ticket) in survivors.into_iter().zip(tickets) {
-            run_until(&mut cluster, |it| {
-                let result = it.next_answer(node);
+            run_until(&mut cluster, |cluster| {
+                let result = cluster.next_answer(node);
                 result.is_some_and(|(done, result)| done == ticket && result.is_ok())
             });
         }
@@ -56,7 +58,9 @@ fn an_abandoned_command_does_not_run_later() {
     for node in others(survivor) {
         cluster.crash(node, Crash::Kill);
     }
-    run_until(&mut cluster, |it| view(it, survivor).leader.is_none());
+    run_until(&mut cluster, |cluster| {
+        view(cluster, survivor).leader.is_none()
+    });
     let abandoned = cluster.call(survivor, &Write::put(1, 1_000), T).unwrap();
     assert!(matches!(abandoned, Err(CommandError::Unknown(_))));
 
@@ -115,8 +119,8 @@ fn a_member_that_lags_behind_the_compacted_log_gets_a_snapshot() {
         result.unwrap().unwrap();
     }
     for node in [first, second] {
-        run_until(&mut cluster, |it| {
-            log_status(it, node).snapshot > LogIndex(5)
+        run_until(&mut cluster, |cluster| {
+            log_status(cluster, node).snapshot > LogIndex(5)
         });
     }
     cluster.start(lagging);
@@ -148,7 +152,9 @@ fn a_follower_that_has_lost_its_leader_does_not_keep_an_abandoned_command_for_it
         let member = cluster.member_mut(follower).unwrap();
         member.abandon(tickets[0]).unwrap_err();
         cluster.partition(&[]);
-        run_until(&mut cluster, |it| it.next_answer(follower).is_some());
+        run_until(&mut cluster, |cluster| {
+            cluster.next_answer(follower).is_some()
+        });
         assert_eq!(read(&mut cluster, leader), count + 1, "{timeouts}");
     }
 }

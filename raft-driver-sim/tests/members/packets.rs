@@ -22,9 +22,10 @@ fn stuck(pick: fn(NodeId) -> NodeId) -> (Nodes, NodeId, Ticket) {
 }
 
 fn await_success(cluster: &mut Nodes, node: NodeId, ticket: Ticket) {
-    run_until(cluster, |it| {
-        it.next_answer(node)
-            .is_some_and(|it| it.0 == ticket && it.1.is_ok())
+    run_until(cluster, |cluster| {
+        cluster
+            .next_answer(node)
+            .is_some_and(|answer| answer.0 == ticket && answer.1.is_ok())
     });
 }
 

@@ -48,7 +48,7 @@ fn runs(cluster: &Nodes) -> (u32, u32) {
 
 fn await_exit(cluster: &mut Nodes, node: NodeId) -> Duration {
     let began = cluster.now();
-    run_until(cluster, |it| it.view(node).is_none());
+    run_until(cluster, |cluster| cluster.view(node).is_none());
     cluster.now().since(began)
 }
 
@@ -76,7 +76,10 @@ fn stop_in_orders(voters: usize, witness: Option<NodeId>, nth: usize) {
                     cluster.terminate(*node);
                     cluster.run_for(pause).unwrap();
                 }
-                let time: Duration = order.iter().map(|it| await_exit(&mut cluster, *it)).sum();
+                let time: Duration = order
+                    .iter()
+                    .map(|node| await_exit(&mut cluster, *node))
+                    .sum();
                 let ((started, finished), case) = (runs(&cluster), (&order, stop_time, pause));
                 assert_eq!(started, finished, "{case:?}");
                 assert!(started == 1 || pause > MOMENT, "{case:?}");
@@ -121,7 +124,7 @@ fn the_last_voter_of_a_majority_waits_for_the_program_which_returns_with_the_maj
         assert_eq!(runs(&cluster), (1, 1));
         cluster.start(C);
         cluster.run_program(C, STOP_TIME);
-        run_until(&mut cluster, |it| runs(it) == (2, 1));
+        run_until(&mut cluster, |cluster| runs(cluster) == (2, 1));
     }
 }
 
@@ -171,9 +174,9 @@ fn waiting() -> Nodes {
 #[ignore = "slow: .ci/run runs it"]
 fn the_wait_ends_with_an_abort_with_the_leader_or_with_the_return_of_another_voter_in_ci() {
     let ends: [fn(&mut Nodes); 3] = [
-        |it| _ = it.admin(B, Admin::Abort),
-        |it| it.crash(A, Crash::Kill),
-        |it| it.start(C),
+        |cluster| _ = cluster.admin(B, Admin::Abort),
+        |cluster| cluster.crash(A, Crash::Kill),
+        |cluster| cluster.start(C),
     ];
     for end in ends {
         let mut cluster = waiting();

@@ -22,7 +22,7 @@ fn cluster() -> Nodes {
 /// Elects another leader, for which every member must store a vote.
 fn change_leader(cluster: &mut Nodes) {
     let (former, term) = leader(cluster);
-    let has_changed = |it: &mut Nodes| VOTERS.iter().all(|id| view(it, *id).term > term);
+    let has_changed = |cluster: &mut Nodes| VOTERS.iter().all(|id| view(cluster, *id).term > term);
     // A transfer times out if its target is waiting to repeat a write.
     let mut attempts = (0..3).map(|_| {
         cluster.admin(former, Admin::Transfer(None));
@@ -81,7 +81,7 @@ fn spare_files_take_back_what_a_write_has_borrowed_while_the_disk_is_short() {
 fn members_vote_read_and_delete_in_a_sudden_shortage_and_write_again_after_it_in_ci() {
     for (shortage, restarts) in SHORTAGES
         .into_iter()
-        .flat_map(|it| [(it, false), (it, true)])
+        .flat_map(|shortage| [(shortage, false), (shortage, true)])
     {
         let mut cluster = cluster();
         VOTERS.iter().for_each(|id| shortage(cluster.disk(*id)));
@@ -123,8 +123,8 @@ fn members_vote_although_another_program_takes_the_space_that_they_have_released
                 cluster.crash(node, Crash::Kill);
                 cluster.start(node);
             }
-            run_until(&mut cluster, |it| {
-                VOTERS.iter().all(|id| view(it, *id).term > term)
+            run_until(&mut cluster, |cluster| {
+                VOTERS.iter().all(|id| view(cluster, *id).term > term)
             });
         }
         VOTERS.iter().for_each(|id| cluster.disk(*id).end_faults());
@@ -157,8 +157,8 @@ fn snapshots_leave_space_for_a_first_entry_if_another_program_takes_what_they_fr
     for node in VOTERS {
         cluster.crash(node, Crash::Kill);
         let disk = cluster.disk(node);
-        (1..=4).for_each(|it| {
-            raft_replica::files::Dir::remove(disk, &format!("reserve/{it}")).unwrap()
+        (1..=4).for_each(|number| {
+            raft_replica::files::Dir::remove(disk, &format!("reserve/{number}")).unwrap()
         });
         disk.fill(RESERVE / 8);
         cluster.start(node);
@@ -175,7 +175,7 @@ fn snapshots_leave_space_for_a_first_entry_if_another_program_takes_what_they_fr
             .disk(node)
             .files("reserve/")
             .iter()
-            .map(|it| it.1)
+            .map(|file| file.1)
             .sum();
         assert!(free + spare > RESERVE / 64, "{free} + {spare}");
     }

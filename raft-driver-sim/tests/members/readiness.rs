@@ -70,7 +70,7 @@ fn a_follower_with_a_slow_disk_is_not_ready_until_it_has_caught_up() {
             assert!(!log_status(&cluster, leader).is_ready(slow), "{step}");
         }
     }
-    run_until(&mut cluster, |it| is_ready(it, slow));
+    run_until(&mut cluster, |cluster| is_ready(cluster, slow));
     let applied = |id| log_status(&cluster, id).applied;
     assert!(applied(leader).0 - applied(slow).0 <= 100);
 }
@@ -100,7 +100,7 @@ fn a_new_leader_does_not_know_the_lag_of_its_dead_predecessor() {
     let successor = cluster.elect(10 * T).unwrap();
     cluster.run_for(T).unwrap();
     let members = log_status(&cluster, successor).members;
-    let former = members.iter().find(|it| it.id == former).unwrap();
+    let former = members.iter().find(|status| status.id == former).unwrap();
     assert_eq!((former.lacks, former.caught_up), (None, Some(false)));
 }
 
@@ -112,11 +112,11 @@ fn a_follower_reports_a_voter_that_only_the_leader_hears_in_ci() {
     let mut cluster = bootstrap(&setup);
     let (leader, _) = leader(&mut cluster);
     let [deaf, other] = others(leader);
-    let unreachable = |it: &Nodes, id| log_status(it, id).unreachable;
-    let is_reported = |it: &mut Nodes| {
+    let unreachable = |cluster: &Nodes, id| log_status(cluster, id).unreachable;
+    let is_reported = |cluster: &mut Nodes| {
         [leader, deaf]
             .iter()
-            .any(|id| !unreachable(it, *id).is_empty())
+            .any(|id| !unreachable(cluster, *id).is_empty())
     };
 
     // A voter that is down is not heard by the leader either.
@@ -141,7 +141,7 @@ fn a_survivor_counts_no_empty_disk_and_reports_a_lost_majority_in_ci() {
     setup.heals = true;
     let mut cluster = bootstrap(&setup);
     let [first, second, survivor] = VOTERS;
-    let status = |it: &Nodes| log_status(it, survivor);
+    let status = |cluster: &Nodes| log_status(cluster, survivor);
     cluster.run_for(4 * T).unwrap();
     cluster.crash(second, Crash::Kill);
     cluster.wipe(first);
@@ -209,13 +209,16 @@ fn a_leader_stays_ready_while_no_voter_keeps_up_and_so_does_its_successor() {
     slow_down(&mut cluster, &VOTERS);
     for leader in [former, successor] {
         let ready = import(&mut cluster, importer, pending, 120);
-        assert!(ready[10..].iter().all(|it| !it.is_empty()), "{ready:?}");
+        assert!(
+            ready[10..].iter().all(|nodes| !nodes.is_empty()),
+            "{ready:?}"
+        );
         assert!(ready.contains(&vec![leader]), "{ready:?}");
         while log_status(&cluster, leader).overloaded_leader.is_none() {
             import(&mut cluster, importer, pending, 1);
         }
         let members = log_status(&cluster, leader).members;
-        assert!(members.iter().all(|it| it.caught_up == Some(false)));
+        assert!(members.iter().all(|status| status.caught_up == Some(false)));
         for node in VOTERS {
             assert_eq!(stats(&cluster, node).conditions, [].into());
         }
@@ -254,8 +257,9 @@ fn a_leader_stays_ready_inside_a_long_job_until_its_state_machine_hangs() {
 
 #[test]
 fn a_backlog_that_holds_back_requests_is_not_blamed_on_the_connection() {
-    let mut cluster =
-        bootstrap_with(|it| (it.limits.backlog, it.limits.uncommitted) = (10_000, 40_000));
+    let mut cluster = bootstrap_with(|settings| {
+        (settings.limits.backlog, settings.limits.uncommitted) = (10_000, 40_000)
+    });
     let (leader, mut pending) = (leader(&mut cluster).0, [0; 3]);
     slow_down(&mut cluster, &VOTERS);
     for _ in 0..70 {
@@ -275,7 +279,7 @@ fn a_leader_that_alone_is_slow_is_not_ready() {
     let ready = import(&mut cluster, others(leader)[0], &mut 0, 40);
     assert_eq!(cluster.leader(), Some(leader));
     assert!(
-        ready[25..].iter().all(|it| *it == others(leader)),
+        ready[25..].iter().all(|nodes| *nodes == others(leader)),
         "{ready:?}"
     );
 }
@@ -301,7 +305,13 @@ fn a_leader_is_not_ready_while_all_state_machines_hang_or_it_replays_its_log() {
     let leader = cluster.elect(10 * T).unwrap();
     cluster.run_for(T).unwrap();
     let log = log_status(&cluster, leader);
-    assert!(log.term_committed && log.members.iter().all(|it| it.caught_up == Some(false)));
+    assert!(
+        log.term_committed
+            && log
+                .members
+                .iter()
+                .all(|status| status.caught_up == Some(false))
+    );
     assert!(!is_ready(&cluster, leader));
-    run_until(&mut cluster, |it| is_ready(it, leader));
+    run_until(&mut cluster, |cluster| is_ready(cluster, leader));
 }

@@ -93,8 +93,10 @@ fn a_single_raised_node_raises_the_others_when_it_returns() {
     assert!(first_term(&mut cluster, &others(late)) < raised);
     assert_eq!(write(&mut cluster, VOTERS[0]), 2);
     cluster.start(late);
-    run_until(&mut cluster, |it| {
-        VOTERS.iter().any(|id| lease_term(it, *id) > Some(raised))
+    run_until(&mut cluster, |cluster| {
+        VOTERS
+            .iter()
+            .any(|id| lease_term(cluster, *id) > Some(raised))
     });
     assert_eq!(write(&mut cluster, late), 3);
 }

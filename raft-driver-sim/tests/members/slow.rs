@@ -133,8 +133,8 @@ fn a_rival_does_not_disturb_a_candidate_that_waits_for_a_slow_vote_in_ci() {
     slow_down(&mut cluster, &others(first), 2_000);
     cluster.partition(&[first]);
     cluster.propose(first, &Write::pad(10)).unwrap();
-    run_until(&mut cluster, |it| {
-        VOTERS.iter().any(|id| view(it, *id).term > term)
+    run_until(&mut cluster, |cluster| {
+        VOTERS.iter().any(|id| view(cluster, *id).term > term)
     });
     cluster.partition(&[]);
     write_for(&mut cluster, first, MINUTE / 2);
@@ -171,7 +171,7 @@ fn leadership_and_membership_change_on_slow_disks_in_ci() {
     cluster.admin(first, Admin::Transfer(Some(successor)));
     assert!(
         cluster
-            .run_until(MINUTE, |it| it.leader() == Some(successor))
+            .run_until(MINUTE, |cluster| cluster.leader() == Some(successor))
             .unwrap()
     );
     cluster.start(spare);
@@ -201,7 +201,7 @@ fn slow_disks_do_not_prolong_the_wait_for_a_dead_successor_in_ci() {
 #[test]
 fn a_frozen_leader_is_replaced_within_five_timeouts() {
     for keeps_slow_leader in [false, true] {
-        let mut cluster = bootstrap_with(|it| it.keep_slow_leader = keeps_slow_leader);
+        let mut cluster = bootstrap_with(|settings| settings.keep_slow_leader = keeps_slow_leader);
         let (first, _) = leader(&mut cluster);
         write_for(&mut cluster, first, SECOND);
         cluster.stall_disk(first);
@@ -251,11 +251,11 @@ fn an_orderly_stop_on_slow_disks_finishes_its_commands_in_ci() {
         cluster.propose(first, &Write::pad(10)).unwrap();
         cluster.admin(first, Admin::ShutDown(Work::Ended));
         let mut results = Vec::new();
-        let has_stopped = cluster.run_until(MINUTE, |it| {
+        let has_stopped = cluster.run_until(MINUTE, |cluster| {
             results.extend(
-                std::iter::from_fn(|| it.next_answer(first)).map(|(_, result)| result.is_ok()),
+                std::iter::from_fn(|| cluster.next_answer(first)).map(|(_, result)| result.is_ok()),
             );
-            it.view(first).is_none()
+            cluster.view(first).is_none()
         });
         assert!(has_stopped.unwrap());
         assert_eq!(results, [true; 5], "{millis} ms");
@@ -273,7 +273,7 @@ fn a_leader_that_returns_too_late_sends_no_heartbeat() {
     cluster.set_cut(follower, first, true);
     cluster.run_for(10 * T).unwrap();
     cluster.set_paused(first, false);
-    let follows = |it: &mut Nodes| it.view(follower).unwrap().leader.is_some();
+    let follows = |cluster: &mut Nodes| cluster.view(follower).unwrap().leader.is_some();
     assert!(!cluster.run_until(T, follows).unwrap());
 }
 
@@ -287,7 +287,7 @@ fn a_follower_with_a_hung_log_does_not_campaign() {
     write_for(&mut cluster, first, 3 * T);
     cluster.crash(first, Crash::Kill);
     cluster.crash(other, Crash::Kill);
-    let campaigns = |it: &mut Nodes| view(it, hung).role != RoleKind::Follower;
+    let campaigns = |cluster: &mut Nodes| view(cluster, hung).role != RoleKind::Follower;
     assert!(!cluster.run_until(10 * T, campaigns).unwrap());
     cluster.heal(hung);
     assert!(cluster.run_until(T, campaigns).unwrap());
@@ -390,7 +390,7 @@ fn brief_or_shared_stalls_do_not_move_the_leadership_in_ci() {
 #[ignore = "slow: .ci/run runs it"]
 fn a_slow_leader_stays_if_it_is_told_to_or_if_a_transfer_would_not_help_in_ci() {
     for keeps_slow_leader in [false, true] {
-        let mut cluster = bootstrap_with(|it| it.keep_slow_leader = keeps_slow_leader);
+        let mut cluster = bootstrap_with(|settings| settings.keep_slow_leader = keeps_slow_leader);
         let (first, term) = leader(&mut cluster);
         slow_down(&mut cluster, &[first], 300);
         if !keeps_slow_leader {
@@ -405,7 +405,7 @@ fn a_slow_leader_stays_if_it_is_told_to_or_if_a_transfer_would_not_help_in_ci() 
 #[ignore = "slow: .ci/run runs it"]
 fn a_preferred_voter_gets_the_leadership_back_only_when_it_is_fast_again_in_ci() {
     let preferred = VOTERS[0];
-    let mut cluster = bootstrap_with(|it| it.take_back = vec![preferred]);
+    let mut cluster = bootstrap_with(|settings| settings.take_back = vec![preferred]);
     write_for(&mut cluster, preferred, 15 * SECOND);
     let before = elections(&cluster);
     assert_eq!(cluster.leader(), Some(preferred));

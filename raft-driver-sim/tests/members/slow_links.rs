@@ -43,7 +43,7 @@ fn expect_successor(cluster: &mut Nodes, slow: NodeId) -> NodeId {
     cluster.run_for(REPLACEMENT).unwrap();
     let (successor, term) = leader(cluster);
     assert_ne!(successor, slow);
-    let has_gap = |it: &mut Nodes| lease_term(it, successor) != Some(term);
+    let has_gap = |cluster: &mut Nodes| lease_term(cluster, successor) != Some(term);
     assert!(!cluster.run_until(MINUTE, has_gap).unwrap());
     successor
 }
@@ -155,7 +155,7 @@ fn a_leader_without_a_lease_needs_no_far_closer_successor_in_ci() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn the_successor_is_the_most_preferred_of_the_close_voters_in_ci() {
-    let mut cluster = led_by_first(|it| it.prefer = vec![FIRST, VOTERS[2], VOTERS[1]]);
+    let mut cluster = led_by_first(|settings| settings.prefer = vec![FIRST, VOTERS[2], VOTERS[1]]);
     set_round_trip(&mut cluster, &[VOTERS[2]], 20);
     set_round_trip(&mut cluster, &[FIRST], 390);
     assert_eq!(expect_successor(&mut cluster, FIRST), VOTERS[2]);
@@ -214,7 +214,7 @@ fn a_queue_that_drains_now_and_then_is_not_a_slow_link_in_ci() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_leader_that_is_told_to_stay_reports_its_link_in_ci() {
-    let mut cluster = led_by_first(|it| it.keep_slow_leader = true);
+    let mut cluster = led_by_first(|settings| settings.keep_slow_leader = true);
     set_round_trip(&mut cluster, &[FIRST], 390);
     expect_no_election(&mut cluster, MINUTE);
     assert!(needed_timeouts(&cluster).iter().all(Option::is_some));
@@ -223,14 +223,14 @@ fn a_leader_that_is_told_to_stay_reports_its_link_in_ci() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_preferred_leader_stays_while_its_lease_works_in_ci() {
-    let mut cluster = led_by_first(|it| it.prefer = vec![FIRST]);
+    let mut cluster = led_by_first(|settings| settings.prefer = vec![FIRST]);
     set_round_trip(&mut cluster, &[FIRST], 300);
     expect_no_election(&mut cluster, MINUTE);
     set_round_trip(&mut cluster, &[FIRST], 390);
     expect_successor(&mut cluster, FIRST);
 
     // The list does not protect a leader from the voters before it.
-    let mut cluster = led_by_first(|it| it.prefer = vec![VOTERS[2], FIRST, VOTERS[1]]);
+    let mut cluster = led_by_first(|settings| settings.prefer = vec![VOTERS[2], FIRST, VOTERS[1]]);
     set_round_trip(&mut cluster, &[FIRST], 300);
     assert_eq!(expect_successor(&mut cluster, FIRST), VOTERS[2]);
 }
@@ -238,14 +238,14 @@ fn a_preferred_leader_stays_while_its_lease_works_in_ci() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_preferred_voter_gets_the_leadership_back_when_its_link_has_recovered_in_ci() {
-    let mut cluster = led_by_first(|it| it.take_back = vec![FIRST]);
+    let mut cluster = led_by_first(|settings| settings.take_back = vec![FIRST]);
     for recovered in [0, 200] {
         set_round_trip(&mut cluster, &[FIRST], 390);
         expect_successor(&mut cluster, FIRST);
         set_round_trip(&mut cluster, &[FIRST], 330);
         expect_no_election(&mut cluster, MINUTE);
         set_round_trip(&mut cluster, &[FIRST], recovered);
-        run_until(&mut cluster, |it| lease_term(it, FIRST).is_some());
+        run_until(&mut cluster, |cluster| lease_term(cluster, FIRST).is_some());
         expect_no_election(&mut cluster, MINUTE);
     }
 }
@@ -277,7 +277,7 @@ fn the_status_names_a_timeout_that_works_in_ci() {
         let mut cluster = led_by_first(|_| {});
         set_round_trip(&mut cluster, &VOTERS, millis);
         cluster.run_for(TIMEOUT).unwrap();
-        let needed = needed_timeouts(&cluster).map(|it| it.expect("a timeout"));
+        let needed = needed_timeouts(&cluster).map(|needed| needed.expect("a timeout"));
         set_round_trip(&mut cluster, &VOTERS, 0);
         cluster.run_for(REPLACEMENT).unwrap();
         assert_eq!(needed_timeouts(&cluster), [None; 3]);
@@ -287,7 +287,7 @@ fn the_status_names_a_timeout_that_works_in_ci() {
         let mut cluster = bootstrap(&setup);
         let (node, term) = leader(&mut cluster);
         set_round_trip(&mut cluster, &VOTERS, millis);
-        let has_gap = |it: &mut Nodes| lease_term(it, node) != Some(term);
+        let has_gap = |cluster: &mut Nodes| lease_term(cluster, node) != Some(term);
         assert!(!cluster.run_until(MINUTE, has_gap).unwrap(), "{millis} ms");
         assert_eq!(needed_timeouts(&cluster), [None; 3]);
     }
@@ -336,7 +336,7 @@ fn a_read_on_a_follower_does_not_share_the_confirmation_of_an_earlier_one() {
     let mut cluster = bootstrap(&setup);
     cluster.run_for(10 * T).unwrap();
     let (leader, _) = leader(&mut cluster);
-    let [near, distant @ ..] = [1, 2, 3, 4].map(|it| NodeId((leader.0 + it) % 5));
+    let [near, distant @ ..] = [1, 2, 3, 4].map(|offset| NodeId((leader.0 + offset) % 5));
     for node in distant {
         cluster.set_link_delay(node, T * 45 / 100);
     }
@@ -349,8 +349,10 @@ fn a_read_on_a_follower_does_not_share_the_confirmation_of_an_earlier_one() {
     cluster.run_for(T / 20).unwrap();
     // A follower that knew of the commit would reject the earlier index by itself.
     cluster.set_cut(leader, near, true);
-    run_until(&mut cluster, |it| {
-        it.next_answer(leader).is_some_and(|it| it.0 == ticket)
+    run_until(&mut cluster, |cluster| {
+        cluster
+            .next_answer(leader)
+            .is_some_and(|answer| answer.0 == ticket)
     });
     let later = cluster.begin_read(near).unwrap();
     cluster.set_cut(leader, near, false);
@@ -359,8 +361,8 @@ fn a_read_on_a_follower_does_not_share_the_confirmation_of_an_earlier_one() {
     cluster.run_for(4 * T).unwrap();
     assert!(cluster.member(near).unwrap().read(later).is_none());
     cluster.set_stalled(near, Lane::Apply, false);
-    run_until(&mut cluster, |it| {
-        it.member(near).unwrap().read(later).is_some()
+    run_until(&mut cluster, |cluster| {
+        cluster.member(near).unwrap().read(later).is_some()
     });
     assert!(cluster.member(near).unwrap().read(earlier).is_some());
 }

@@ -34,9 +34,9 @@ fn follower(leader: NodeId) -> NodeId {
 /// Runs until the node has exited. Returns the results of its commands, and the time that this took.
 fn await_exit(cluster: &mut Nodes, node: NodeId) -> (Results, Duration) {
     let (mut results, began) = (Vec::new(), cluster.now());
-    run_until(cluster, |it| {
-        results.extend(std::iter::from_fn(|| Some(it.next_answer(node)?.1)));
-        it.view(node).is_none()
+    run_until(cluster, |cluster| {
+        results.extend(std::iter::from_fn(|| Some(cluster.next_answer(node)?.1)));
+        cluster.view(node).is_none()
     });
     (results, cluster.now().since(began))
 }
@@ -47,12 +47,19 @@ fn shut_down(cluster: &mut Nodes, node: NodeId) {
 }
 
 fn counts(results: Results) -> Vec<u64> {
-    results.into_iter().map(|it| it.unwrap().count).collect()
+    results
+        .into_iter()
+        .map(|result| result.unwrap().count)
+        .collect()
 }
 
 #[test]
 fn a_leader_a_follower_and_a_lone_member_finish_their_commands_and_refuse_new_ones() {
-    for (mut cluster, node) in [busy(3, |it| it), busy(3, follower), busy(1, |it| it)] {
+    for (mut cluster, node) in [
+        busy(3, |leader| leader),
+        busy(3, follower),
+        busy(1, |leader| leader),
+    ] {
         assert!(log_status(&cluster, node).is_ready(node));
         shut_down(&mut cluster, node);
         assert_eq!(cluster.propose(node, &Write::pad(0)), Err(Refusal::Stopped));
@@ -84,7 +91,7 @@ fn without_a_majority_the_wait_ends_after_ten_election_timeouts() {
     shut_down(&mut cluster, node);
     let (results, time) = await_exit(&mut cluster, node);
     assert!((10 * T..11 * T).contains(&time), "{time:?}");
-    let in_doubt = |it: &Result<_, _>| matches!(it, Err(CommandError::Unknown(_)));
+    let in_doubt = |result: &Result<_, _>| matches!(result, Err(CommandError::Unknown(_)));
     assert!(results.len() == 5 && results.iter().all(in_doubt));
 }
 
@@ -149,8 +156,8 @@ fn a_member_that_stops_leaves_its_backlog_to_the_next_start() {
         cluster.admin(node, request);
         cluster.run_for(T).unwrap();
         cluster.set_stalled(node, Lane::Apply, false);
-        run_until(&mut cluster, |it| {
-            let Some(member) = it.member(node) else {
+        run_until(&mut cluster, |cluster| {
+            let Some(member) = cluster.member(node) else {
                 return true;
             };
             assert_eq!(member.machine().state().unwrap().count(), 1);

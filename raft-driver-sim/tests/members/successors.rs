@@ -36,7 +36,7 @@ fn load(cluster: &mut Nodes, client: NodeId, bytes: usize) {
     let has_resigned = (0..200).any(|_| {
         cluster.propose(client, &Write::pad(bytes)).unwrap();
         cluster
-            .run_until(T / 5, |it| view(it, FIRST).tenure.is_none())
+            .run_until(T / 5, |cluster| view(cluster, FIRST).tenure.is_none())
             .unwrap()
     });
     assert!(has_resigned);
@@ -56,7 +56,7 @@ fn a_transfer_or_a_stop_passes_over_voters_that_are_down_or_paused_in_ci() {
             // After a wrong choice the same voter would win, but only after an election timeout.
             assert!(
                 cluster
-                    .run_until(T, |it| it.leader() == Some(best))
+                    .run_until(T, |cluster| cluster.leader() == Some(best))
                     .unwrap()
             );
         });

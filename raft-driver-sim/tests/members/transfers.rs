@@ -26,8 +26,8 @@ fn refused(reason: TransferRefusal) -> Successor {
 fn request(cluster: &mut Nodes, node: NodeId, request: Admin) -> Successor {
     let token = cluster.admin(node, request);
     let mut result = None;
-    run_until(cluster, |it| {
-        if let Some(Reply::Transfer(successor)) = it.reply(token) {
+    run_until(cluster, |cluster| {
+        if let Some(Reply::Transfer(successor)) = cluster.reply(token) {
             result = Some(successor);
         }
         result.is_some()
@@ -131,7 +131,11 @@ fn an_unfit_node_gets_no_lease_even_after_a_resume() {
     cluster.partition(&[first]);
     cluster.run_for(4 * T).unwrap();
     cluster.heal(first);
-    let has_lease = |it: &mut Nodes| VOTERS.iter().any(|node| lease_term(it, *node).is_some());
+    let has_lease = |cluster: &mut Nodes| {
+        VOTERS
+            .iter()
+            .any(|node| lease_term(cluster, *node).is_some())
+    };
     assert!(!cluster.run_until(8 * T, has_lease).unwrap());
     cluster.set_paused(fit, false);
     assert_eq!(settled_leader(&mut cluster).0, fit);
@@ -172,7 +176,9 @@ fn take_back_returns_the_leadership_to_the_most_preferred_node_in_ci() {
     // After a brief leadership, the preferred node would have to wait.
     cluster.run_for(Duration::from_secs(320)).unwrap();
     let term = make_leader(&mut cluster, last);
-    run_until(&mut cluster, |it| lease_term(it, preferred).is_some());
+    run_until(&mut cluster, |cluster| {
+        lease_term(cluster, preferred).is_some()
+    });
     // No other node led in between.
     assert_eq!(lease_term(&cluster, preferred), term.next());
 }
@@ -216,7 +222,9 @@ fn a_transfer_that_keeps_failing_is_tried_ever_more_rarely_in_ci() {
         }
         attempts.push(cluster.now());
         cluster.partition(&[preferred]);
-        run_until(&mut cluster, |it| lease_term(it, first) > Some(term));
+        run_until(&mut cluster, |cluster| {
+            lease_term(cluster, first) > Some(term)
+        });
         cluster.partition(&[]);
     }
     for (pair, least) in attempts.windows(2).zip([20, 40, 80]) {
@@ -237,7 +245,9 @@ fn a_preferred_node_must_respond_steadily_again_after_a_gap() {
         cluster.set_cut(preferred, first, false);
     }
     assert_eq!(lease_term(&cluster, first), Some(term));
-    run_until(&mut cluster, |it| lease_term(it, preferred).is_some());
+    run_until(&mut cluster, |cluster| {
+        lease_term(cluster, preferred).is_some()
+    });
 }
 
 /// Lets `node` lead for `time`, and then transfer to `to`, as after an exit of its program. Returns the seconds until it leads again.
@@ -293,10 +303,13 @@ fn a_node_that_yields_to_a_more_preferred_one_has_not_failed() {
 #[ignore = "slow: .ci/run runs it"]
 fn an_impaired_voter_succeeds_only_if_no_other_one_can_in_ci() {
     let faults: [fn(&mut Nodes, NodeId); 2] = [
-        |it, node| it.disk(node).fill(64 << 10),
-        |it, node| it.set_stalled(node, Lane::Apply, true),
+        |cluster, node| cluster.disk(node).fill(64 << 10),
+        |cluster, node| cluster.set_stalled(node, Lane::Apply, true),
     ];
-    for (fault, impaired) in faults.into_iter().flat_map(|it| VOTERS.map(|id| (it, id))) {
+    for (fault, impaired) in faults
+        .into_iter()
+        .flat_map(|fault| VOTERS.map(|id| (fault, id)))
+    {
         let mut cluster = bootstrap(&Setup::default());
         let [first, second] = others(impaired);
         make_leader(&mut cluster, first);
@@ -310,8 +323,8 @@ fn an_impaired_voter_succeeds_only_if_no_other_one_can_in_ci() {
         cluster.run_for(4 * T).unwrap();
         let token = cluster.admin(first, Admin::Transfer(None));
         let mut reply = None;
-        run_until(&mut cluster, |it| {
-            reply = it.reply(token);
+        run_until(&mut cluster, |cluster| {
+            reply = cluster.reply(token);
             reply.is_some()
         });
         let chosen = [
@@ -362,5 +375,7 @@ fn a_preferred_host_whose_program_has_failed_lets_the_next_one_finish_its_start(
     cluster.run_for(60 * T).unwrap();
     assert_eq!(cluster.leader(), Some(next));
     report(&mut cluster, next, ProgramState::Working);
-    run_until(&mut cluster, |it| lease_term(it, preferred).is_some());
+    run_until(&mut cluster, |cluster| {
+        lease_term(cluster, preferred).is_some()
+    });
 }

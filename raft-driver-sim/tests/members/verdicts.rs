@@ -37,7 +37,7 @@ fn healthy(voters: usize) -> (Nodes, NodeId, Vec<NodeId>) {
 
 fn transfer(cluster: &mut Nodes, from: NodeId, to: NodeId) {
     cluster.admin(from, Admin::Transfer(Some(to)));
-    run_until(cluster, |it| it.leader() == Some(to));
+    run_until(cluster, |cluster| cluster.leader() == Some(to));
 }
 
 /// The two other nodes name the problem of a follower before and after a leader change, and all are healthy once the fault has ended.
@@ -62,23 +62,23 @@ fn assert_not_counted(fault: impl Fn(&mut Nodes, NodeId), problem: &str) {
         );
     }
     cluster.heal(faulty);
-    run_until(&mut cluster, |it| {
+    run_until(&mut cluster, |cluster| {
         VOTERS
             .iter()
-            .all(|id| verdict(it, *id) == "healthy, tolerates 1 failure")
+            .all(|id| verdict(cluster, *id) == "healthy, tolerates 1 failure")
     });
 }
 
 #[test]
 fn a_follower_whose_disk_hangs_in_a_quiet_cluster_does_not_count() {
-    assert_not_counted(|it, node| it.stall_disk(node), UNRESPONSIVE);
+    assert_not_counted(|cluster, node| cluster.stall_disk(node), UNRESPONSIVE);
 }
 
 #[test]
 fn a_follower_that_cannot_replace_files_does_not_count() {
-    let stall = |it: &mut Nodes, node| {
-        it.stall_disk(node);
-        it.set_stalled(node, Lane::Log, false);
+    let stall = |cluster: &mut Nodes, node| {
+        cluster.stall_disk(node);
+        cluster.set_stalled(node, Lane::Log, false);
     };
     let problem = "cannot replace files, and could not vote (check its disk and the permissions of its data directory)";
     assert_not_counted(stall, problem);
@@ -86,14 +86,17 @@ fn a_follower_that_cannot_replace_files_does_not_count() {
 
 #[test]
 fn a_follower_that_responds_too_late_does_not_count() {
-    assert_not_counted(|it, node| it.set_link_delay(node, T * 5 / 4), UNRESPONSIVE);
+    assert_not_counted(
+        |cluster, node| cluster.set_link_delay(node, T * 5 / 4),
+        UNRESPONSIVE,
+    );
 }
 
 #[test]
 fn a_follower_whose_disk_is_full_does_not_count() {
-    let fill = |it: &mut Nodes, node| {
-        it.disk(node).fill(64 << 10);
-        it.run_for(4 * T).unwrap();
+    let fill = |cluster: &mut Nodes, node| {
+        cluster.disk(node).fill(64 << 10);
+        cluster.run_for(4 * T).unwrap();
     };
     assert_not_counted(fill, "accepts no entries (a disk is full)");
 }
@@ -101,7 +104,7 @@ fn a_follower_whose_disk_is_full_does_not_count() {
 #[test]
 fn a_follower_whose_state_machine_is_stuck_does_not_count() {
     assert_not_counted(
-        |it, node| it.set_stalled(node, Lane::Apply, true),
+        |cluster, node| cluster.set_stalled(node, Lane::Apply, true),
         "has not caught up",
     );
 }
@@ -164,8 +167,8 @@ fn followers_count_only_if_the_path_between_them_allows_an_election_in_ci() {
         }
         if tolerates == 0 {
             cluster.heal(other);
-            run_until(&mut cluster, |it| {
-                verdict(it, leader) == "healthy, tolerates 1 failure"
+            run_until(&mut cluster, |cluster| {
+                verdict(cluster, leader) == "healthy, tolerates 1 failure"
             });
         }
         cluster.crash(leader, Crash::Kill);
@@ -201,8 +204,8 @@ fn a_path_between_followers_does_not_count_before_it_is_measured_in_ci() {
             assert_eq!(log_status(&cluster, leader).spare_voters, Some(0));
         }
         cluster.heal(new);
-        run_until(&mut cluster, |it| {
-            verdict(it, leader) == "healthy, tolerates 1 failure"
+        run_until(&mut cluster, |cluster| {
+            verdict(cluster, leader) == "healthy, tolerates 1 failure"
         });
     }
 }
@@ -261,7 +264,9 @@ fn a_node_that_hangs_while_it_installs_a_snapshot_promises_nothing_in_ci() {
     cluster.admin(leader, Admin::Compact);
     cluster.run_for(4 * T).unwrap();
     cluster.start(followers[0]);
-    run_until(&mut cluster, |it| it.counts(followers[0]).snapshots > 0);
+    run_until(&mut cluster, |cluster| {
+        cluster.counts(followers[0]).snapshots > 0
+    });
     cluster.set_stalled(followers[0], Lane::Log, true);
     cluster.run_for(8 * T).unwrap();
     assert_eq!(cluster.view(followers[0]).unwrap().leader, Some(leader));
@@ -396,7 +401,7 @@ fn a_witness_that_leads_names_the_paused_voter_that_could_run_the_program() {
     cluster.start(paused);
     cluster.admin(paused, Admin::SetPaused(true));
     report(&mut cluster, paused, None, Some(ProgramState::Idle));
-    run_until(&mut cluster, |it| it.leader() == Some(witness));
+    run_until(&mut cluster, |cluster| cluster.leader() == Some(witness));
     cluster.run_for(8 * T).unwrap();
     let expected = format!(
         "degraded, tolerates no failure: node {first} does not respond; the program runs nowhere while node {witness}, a witness, leads; \
@@ -406,7 +411,7 @@ fn a_witness_that_leads_names_the_paused_voter_that_could_run_the_program() {
         assert_eq!(verdict(&cluster, node), expected);
     }
     cluster.admin(paused, Admin::SetPaused(false));
-    run_until(&mut cluster, |it| it.leader() == Some(paused));
+    run_until(&mut cluster, |cluster| cluster.leader() == Some(paused));
     report(&mut cluster, paused, None, Some(ProgramState::Working));
     cluster.run_for(8 * T).unwrap();
     let expected = format!("degraded, tolerates no failure: node {first} does not respond");
@@ -503,8 +508,8 @@ fn a_start_is_ordinary_unless_the_program_has_just_failed_on_any_host() {
 fn a_follower_reports_commands_that_stay_unanswered() {
     let (mut cluster, former, followers) = healthy(3);
     let node = followers[0];
-    let reports = |it: &Nodes| {
-        stats(it, node)
+    let reports = |cluster: &Nodes| {
+        stats(cluster, node)
             .conditions
             .contains(&Condition::CommandsUnanswered)
     };
@@ -515,12 +520,12 @@ fn a_follower_reports_commands_that_stay_unanswered() {
     }
     cluster.limit_packets(node, 1_000);
     cluster.propose(node, &Write::pad(2_000)).unwrap();
-    run_until(&mut cluster, |it| reports(it));
+    run_until(&mut cluster, |cluster| reports(cluster));
     transfer(&mut cluster, former, followers[1]);
     cluster.run_for(16 * T).unwrap();
     assert!(reports(&cluster));
     cluster.heal(node);
-    run_until(&mut cluster, |it| !reports(it));
+    run_until(&mut cluster, |cluster| !reports(cluster));
 }
 
 #[test]

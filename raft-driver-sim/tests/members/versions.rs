@@ -49,7 +49,11 @@ fn version(cluster: &mut Nodes, node: NodeId) -> u32 {
 
 #[track_caller]
 fn until(cluster: &mut Nodes, holds: impl Fn(&Nodes) -> bool) {
-    assert!(cluster.run_until(3 * TIMEOUT, |it| holds(it)).unwrap());
+    assert!(
+        cluster
+            .run_until(3 * TIMEOUT, |cluster| holds(cluster))
+            .unwrap()
+    );
 }
 
 /// A cluster in which only these nodes have the limit 1.
@@ -82,10 +86,14 @@ fn a_version_becomes_active_when_the_last_limit_is_lifted_and_then_stays() {
     );
     assert_eq!(status(&cluster, A).version_held_by, [B, C]);
     restart(&mut cluster, B, None);
-    until(&mut cluster, |it| status(it, A).version_held_by == [C]);
+    until(&mut cluster, |cluster| {
+        status(cluster, A).version_held_by == [C]
+    });
     assert_eq!(version(&mut cluster, A), 1);
     restart(&mut cluster, C, Some(2));
-    until(&mut cluster, |it| status(it, A).active_version == 2);
+    until(&mut cluster, |cluster| {
+        status(cluster, A).active_version == 2
+    });
     restart(&mut cluster, C, Some(1));
     assert_eq!(version(&mut cluster, C), 2);
     let log = status(&cluster, C);
@@ -97,19 +105,25 @@ fn a_version_becomes_active_when_the_last_limit_is_lifted_and_then_stays() {
 fn with_an_unapplied_limit() -> Nodes {
     let mut cluster = limited_on(&VOTERS);
     restart(&mut cluster, A, None);
-    until(&mut cluster, |it| status(it, A).version_held_by == [B, C]);
+    until(&mut cluster, |cluster| {
+        status(cluster, A).version_held_by == [B, C]
+    });
     cluster.admin(cluster.leader().unwrap(), Admin::Transfer(Some(A)));
-    until(&mut cluster, |it| it.leader() == Some(A));
+    until(&mut cluster, |cluster| cluster.leader() == Some(A));
     restart(&mut cluster, C, None);
-    until(&mut cluster, |it| status(it, A).version_held_by == [B]);
+    until(&mut cluster, |cluster| {
+        status(cluster, A).version_held_by == [B]
+    });
     cluster.set_stalled(A, Lane::Apply, true);
     restart(&mut cluster, B, None);
-    until(&mut cluster, |it| {
-        status(it, B).version_held_by.is_empty() && status(it, B).applied.0 > 0
+    until(&mut cluster, |cluster| {
+        status(cluster, B).version_held_by.is_empty() && status(cluster, B).applied.0 > 0
     });
     cluster.set_stalled(B, Lane::Apply, true);
     restart(&mut cluster, C, Some(1));
-    until(&mut cluster, |it| status(it, C).max_version == Some(1));
+    until(&mut cluster, |cluster| {
+        status(cluster, C).max_version == Some(1)
+    });
     cluster
 }
 
@@ -133,7 +147,7 @@ fn a_new_leader_respects_a_limit_that_it_has_inherited_and_not_applied() {
         cluster.admin(C, Admin::SetPaused(true));
         cluster.run_for(T).unwrap();
         cluster.admin(A, request.clone());
-        until(&mut cluster, |it| it.leader() == Some(B));
+        until(&mut cluster, |cluster| cluster.leader() == Some(B));
         assert_eq!(version(&mut cluster, C), 1, "{request:?}");
         cluster.set_stalled(B, Lane::Apply, false);
         assert_eq!(version(&mut cluster, B), 1, "{request:?}");
@@ -145,7 +159,9 @@ fn with_a_vacant_id() -> Nodes {
     let mut cluster = limited_on(&[C]);
     cluster.wipe(C);
     cluster.start(C);
-    until(&mut cluster, |it| status(it, A).members.len() == 2);
+    until(&mut cluster, |cluster| {
+        status(cluster, A).members.len() == 2
+    });
     cluster.crash(C, Crash::Kill);
     cluster.run_for(10 * T).unwrap();
     assert_eq!(version(&mut cluster, A), 1);
@@ -161,7 +177,9 @@ fn a_member_that_heals_holds_the_version_back_until_it_is_removed() {
     cluster
         .change_members(A, &MemberChange::Remove(C), TIMEOUT)
         .unwrap();
-    until(&mut cluster, |it| status(it, A).active_version == 2);
+    until(&mut cluster, |cluster| {
+        status(cluster, A).active_version == 2
+    });
 }
 
 #[test]
@@ -173,12 +191,16 @@ fn an_extra_node_holds_the_version_back_while_it_heals_and_not_after_it_has_left
     restart(&mut cluster, extra, Some(1));
     assert_eq!(version(&mut cluster, extra), 1);
     restart(&mut cluster, C, None);
-    until(&mut cluster, |it| status(it, A).version_held_by == [extra]);
+    until(&mut cluster, |cluster| {
+        status(cluster, A).version_held_by == [extra]
+    });
     cluster.wipe(extra);
     cluster.start(extra);
     assert_eq!(version(&mut cluster, extra), 1);
     cluster.crash(extra, Crash::Kill);
-    until(&mut cluster, |it| status(it, A).active_version == 2);
+    until(&mut cluster, |cluster| {
+        status(cluster, A).active_version == 2
+    });
 }
 
 #[test]
@@ -223,7 +245,7 @@ fn members_with_different_nans_are_equal() {
     cluster.run_for(10 * T).unwrap();
     let reply = cluster.reply(token);
     assert!(
-        matches!(&reply, Some(Reply::Compared(Ok(it))) if it.is_equal()),
+        matches!(&reply, Some(Reply::Compared(Ok(comparison))) if comparison.is_equal()),
         "{reply:?}"
     );
 }

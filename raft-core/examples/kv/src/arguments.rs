@@ -32,8 +32,10 @@ impl Arguments {
                 }
                 "--join" if first.is_none() => first = Some(Record::joining(id)),
                 "--snapshot-bytes" => {
-                    limits.snapshot_bytes =
-                        words.next().and_then(|it| it.parse().ok()).ok_or(USAGE)?
+                    limits.snapshot_bytes = words
+                        .next()
+                        .and_then(|word| word.parse().ok())
+                        .ok_or(USAGE)?
                 }
                 _ => return Err(USAGE.into()),
             }
@@ -68,7 +70,7 @@ pub(crate) fn loopback(text: &str) -> Result<SocketAddr> {
     let address = text
         .parse()
         .ok()
-        .filter(|it: &SocketAddr| it.ip().is_loopback());
+        .filter(|address: &SocketAddr| address.ip().is_loopback());
     Ok(address
         .ok_or_else(|| format!("{text:?} is not a loopback address, such as 127.0.0.1:7001"))?)
 }

@@ -111,8 +111,8 @@ impl Datagrams {
             .peers
             .ids(|peer| peer.is_heard_within(silence_timeout, now) && !peer.is_former);
         for &moved in &responsive {
-            let peer = self.peers.get(moved).filter(|it| it.may_move);
-            let Some(address) = peer.and_then(|it| it.address) else {
+            let peer = self.peers.get(moved).filter(|peer| peer.may_move);
+            let Some(address) = peer.and_then(|peer| peer.address) else {
                 continue;
             };
             let address = SocketAddr::new(address.ip().to_canonical(), address.port());

@@ -249,7 +249,7 @@ impl DelayWindow {
     }
 
     fn window(&self) -> u64 {
-        let reduced = self.drain.and_then(|it| it.window);
+        let reduced = self.drain.and_then(|drain| drain.window);
         // QUIC sends a packet only if the window has more space than that.
         reduced
             .unwrap_or(self.limit)

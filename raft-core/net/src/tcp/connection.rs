@@ -230,7 +230,7 @@ mod tests {
             receiver.greeted(now, &written[2..], transport).unwrap();
             written
                 .iter()
-                .map(|it| format!("{it:02x}"))
+                .map(|byte| format!("{byte:02x}"))
                 .collect::<String>()
         });
         let expected = [

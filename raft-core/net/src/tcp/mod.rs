@@ -91,21 +91,21 @@ impl Tcp {
     }
 
     fn end_mut(&mut self, id: Connection) -> Option<&mut End> {
-        self.ends.iter_mut().find(|it| it.id == id)
+        self.ends.iter_mut().find(|end| end.id == id)
     }
 
     fn is_trusted(&self, end: &End) -> bool {
-        matches!(end.phase, Phase::Fresh(id) if self.routes.iter().any(|it| it.peer == id))
+        matches!(end.phase, Phase::Fresh(id) if self.routes.iter().any(|route| route.peer == id))
     }
 
     fn strangers(&self) -> impl Iterator<Item = &End> {
-        let accepted = self.ends.iter().filter(|it| it.lane.is_none());
-        accepted.filter(|it| !self.is_trusted(it))
+        let accepted = self.ends.iter().filter(|end| end.lane.is_none());
+        accepted.filter(|end| !self.is_trusted(end))
     }
 
     fn accepted_from(&self, peer: NodeId) -> impl Iterator<Item = &End> {
-        let accepted = self.ends.iter().filter(|it| it.lane.is_none());
-        accepted.filter(move |it| it.phase == Phase::Fresh(peer))
+        let accepted = self.ends.iter().filter(|end| end.lane.is_none());
+        accepted.filter(move |end| end.phase == Phase::Fresh(peer))
     }
 
     pub(crate) fn accept(
@@ -118,7 +118,7 @@ impl Tcp {
         // Whoever lacks the key cannot greet, and so cannot displace a member that has.
         let rank = |end: &&End| (end.phase != Phase::Anonymous, end.id);
         while self.strangers().count() >= MAX_STRANGERS
-            && let Some(oldest) = self.strangers().min_by_key(rank).map(|it| it.id)
+            && let Some(oldest) = self.strangers().min_by_key(rank).map(|end| end.id)
         {
             drops.count("connection_evicted");
             self.close(oldest);
@@ -131,12 +131,12 @@ impl Tcp {
 
     /// Forgets a connection, and has the driver close it.
     pub(crate) fn close(&mut self, id: Connection) {
-        let Some(end) = self.ends.extract_if(.., |it| it.id == id).next() else {
+        let Some(end) = self.ends.extract_if(.., |end| end.id == id).next() else {
             return;
         };
         self.closing.push(id);
         if let (Some(lane), Phase::Fresh(peer)) = (end.lane, end.phase)
-            && let Some(route) = self.routes.iter_mut().find(|it| it.peer == peer)
+            && let Some(route) = self.routes.iter_mut().find(|route| route.peer == peer)
             && let Some(attempts) = route.attempts.get_mut(lane as usize)
         {
             attempts.hurry(end.began, self.lease);
@@ -144,7 +144,12 @@ impl Tcp {
     }
 
     fn close_matching(&mut self, which: impl Fn(&Tcp, &End) -> bool) {
-        while let Some(id) = self.ends.iter().find(|it| which(self, it)).map(|it| it.id) {
+        while let Some(id) = self
+            .ends
+            .iter()
+            .find(|end| which(self, end))
+            .map(|end| end.id)
+        {
             self.close(id);
         }
     }
@@ -201,21 +206,24 @@ impl Tcp {
         match (phase, lane) {
             // The peer is back, so waiting for the next attempt or the kernel's next SYN would only lose time.
             (Phase::Greeting(peer, _), None) => {
-                if let Some(route) = self.routes.iter_mut().find(|it| it.peer == peer)
+                if let Some(route) = self.routes.iter_mut().find(|route| route.peer == peer)
                     && route.restarts.allows(1, self.timeout, self.now)
                 {
-                    route.attempts.iter_mut().for_each(|it| it.next = self.now);
+                    route
+                        .attempts
+                        .iter_mut()
+                        .for_each(|attempt| attempt.next = self.now);
                     route.wanted_until = match datagrams.sends_to(self.now, peer) {
                         true => self.now + self.timeout * WANTED_TIMEOUTS,
                         false => route.wanted_until,
                     };
-                    self.close_matching(|_, it| {
-                        it.lane.is_some() && it.peer() == Some(peer) && !it.has_written
+                    self.close_matching(|_, end| {
+                        end.lane.is_some() && end.peer() == Some(peer) && !end.has_written
                     });
                 }
             }
             (Phase::Fresh(peer), None) => {
-                let oldest = self.accepted_from(peer).next().map(|it| it.id);
+                let oldest = self.accepted_from(peer).next().map(|end| end.id);
                 if let Some(id) = oldest.filter(|_| self.accepted_from(peer).count() > MAX_PER_PEER)
                 {
                     datagrams.drops.count("connection_evicted");
@@ -224,8 +232,10 @@ impl Tcp {
             }
             // What was sent so far took UDP, which may be blocked.
             (Phase::Fresh(peer), Some(Lane::Frames)) => {
-                let route = self.routes.iter_mut().find(|it| it.peer == peer);
-                let missed = route.map(|it| take(&mut it.missed)).unwrap_or_default();
+                let route = self.routes.iter_mut().find(|route| route.peer == peer);
+                let missed = route
+                    .map(|route| take(&mut route.missed))
+                    .unwrap_or_default();
                 for (time, frame) in missed {
                     if self.now < time + self.lease {
                         self.send_on(id, &frame, &mut datagrams.drops);
@@ -247,13 +257,17 @@ impl Tcp {
 
     /// Follows changes of the peers and their addresses.
     fn follow_peers(&mut self, datagrams: &Datagrams) {
-        let current = datagrams.peers.iter().map(|it| (it.id, it.configured()));
-        if (self.routes.iter().map(|it| (it.peer, it.address))).eq(current) {
+        let current = datagrams
+            .peers
+            .iter()
+            .map(|peer| (peer.id, peer.configured()));
+        if (self.routes.iter().map(|route| (route.peer, route.address))).eq(current) {
             return;
         }
         let mut before = take(&mut self.routes);
         for peer in datagrams.peers.iter() {
-            let is_kept = |it: &mut Route| (it.peer, it.address) == (peer.id, peer.configured());
+            let is_kept =
+                |route: &mut Route| (route.peer, route.address) == (peer.id, peer.configured());
             let kept = before.extract_if(.., is_kept).next();
             self.routes
                 .push(kept.unwrap_or(Route::new(peer.id, peer.configured())));
@@ -262,7 +276,8 @@ impl Tcp {
     }
 
     fn route_of(&self, end: &End) -> Option<&Route> {
-        let is_its = |it: &&Route| (Some(it.peer), it.address) == (end.peer(), Some(end.address));
+        let is_its =
+            |route: &&Route| (Some(route.peer), route.address) == (end.peer(), Some(end.address));
         self.routes.iter().find(is_its)
     }
 
@@ -283,14 +298,14 @@ impl Tcp {
             let Some(stale) = peer.latest_stale_after(self.timeout * STALE_TIMEOUTS) else {
                 continue;
             };
-            let is_its = |it: &End| it.lane.is_some() && it.phase == Phase::Fresh(peer.id);
-            let ends = || self.ends.iter().filter(|it| is_its(it));
-            if ends().any(|it| it.began + self.timeout * RETIREMENT_TIMEOUTS <= stale)
-                && !ends().any(|it| it.is_retired)
+            let is_its = |end: &End| end.lane.is_some() && end.phase == Phase::Fresh(peer.id);
+            let ends = || self.ends.iter().filter(|end| is_its(end));
+            if ends().any(|end| end.began + self.timeout * RETIREMENT_TIMEOUTS <= stale)
+                && !ends().any(|end| end.is_retired)
             {
                 self.ends
                     .iter_mut()
-                    .for_each(|it| it.is_retired |= is_its(it));
+                    .for_each(|end| end.is_retired |= is_its(end));
             }
         }
     }
@@ -301,8 +316,8 @@ impl Tcp {
         for route in &mut self.routes {
             let end = |lane| {
                 let is_it =
-                    |it: &&End| (it.lane, it.phase) == (Some(lane), Phase::Fresh(route.peer));
-                self.ends.iter().filter(|it| !it.is_retired).find(is_it)
+                    |end: &&End| (end.lane, end.phase) == (Some(lane), Phase::Fresh(route.peer));
+                self.ends.iter().filter(|end| !end.is_retired).find(is_it)
             };
             if let (Some(frames), Some(streams)) = (end(Lane::Frames), end(Lane::Streams)) {
                 route.needs_small_segments |=
@@ -311,7 +326,10 @@ impl Tcp {
         }
         self.close_matching(|tcp, end| {
             end.expires(tcp.is_trusted(end), timeout) <= now
-                || end.lane.is_some() && tcp.route_of(end).is_none_or(|it| it.wanted_until <= now)
+                || end.lane.is_some()
+                    && tcp
+                        .route_of(end)
+                        .is_none_or(|route| route.wanted_until <= now)
         });
         self.closing.drain(..).for_each(|id| sink.close(id));
         self.retire_doubtful_connections(datagrams);
@@ -331,12 +349,12 @@ impl Tcp {
             }
         }
         let expiries = self.ends.iter();
-        let expiries = expiries.map(|it| it.expires(self.is_trusted(it), timeout));
+        let expiries = expiries.map(|end| end.expires(self.is_trusted(end), timeout));
         self.deadline = expiries.fold(self.deadline, Duration::min);
         for peer in datagrams.peers.iter_mut() {
-            let is_its = |it: &End| {
-                (it.phase, it.lane) == (Phase::Fresh(peer.id), Some(Lane::Frames))
-                    && Some(it.address) == peer.address
+            let is_its = |end: &End| {
+                (end.phase, end.lane) == (Phase::Fresh(peer.id), Some(Lane::Frames))
+                    && Some(end.address) == peer.address
             };
             peer.carrier = match self.ends.iter().any(is_its) {
                 true => Carrier::Tcp,
@@ -352,7 +370,8 @@ impl Tcp {
             return;
         };
         let peer = route.peer;
-        let is_open = |it: &End| it.lane == Some(lane) && it.peer() == Some(peer) && !it.is_retired;
+        let is_open =
+            |end: &End| end.lane == Some(lane) && end.peer() == Some(peer) && !end.is_retired;
         let (Some(address), Some(attempts)) =
             (route.address, route.attempts.get_mut(lane as usize))
         else {
@@ -386,8 +405,9 @@ impl Tcp {
                 end.lane.is_none() || self.route_of(end).is_some(),
                 "an opened connection leads to its peer's configured address",
             )?;
-            let is_twin = |it: &&End| {
-                (it.lane, it.peer(), it.is_retired) == (end.lane, end.peer(), end.is_retired)
+            let is_twin = |other: &&End| {
+                (other.lane, other.peer(), other.is_retired)
+                    == (end.lane, end.peer(), end.is_retired)
             };
             ensure(
                 end.lane.is_none() || self.ends.iter().filter(is_twin).count() == 1,
@@ -396,12 +416,17 @@ impl Tcp {
             ensure(end.queue.len() <= 2 * end.limit(), "queues are bounded")?;
         }
         ensure(
-            self.routes.iter().all(|it| it.missed.len() <= MAX_MISSED),
+            self.routes
+                .iter()
+                .all(|route| route.missed.len() <= MAX_MISSED),
             "the missed frames are limited",
         )?;
-        let mut counts = self.routes.iter().map(|it| self.accepted_from(it.peer));
+        let mut counts = self
+            .routes
+            .iter()
+            .map(|route| self.accepted_from(route.peer));
         ensure(
-            counts.all(|it| it.count() <= MAX_PER_PEER),
+            counts.all(|ends| ends.count() <= MAX_PER_PEER),
             "the connections of a peer are limited",
         )
     }
@@ -425,9 +450,10 @@ impl Sink for Router<'_> {
             false => Lane::Frames,
         };
         let leads_there =
-            |it: &&mut End| it.address == transmit.to && it.lane == Some(lane) && it.is_fresh();
+            |end: &&mut End| end.address == transmit.to && end.lane == Some(lane) && end.is_fresh();
         let Some(end) = tcp.ends.iter_mut().rfind(leads_there) else {
-            let is_its = |it: &&mut Route| it.address == Some(transmit.to) && lane == Lane::Frames;
+            let is_its =
+                |route: &&mut Route| route.address == Some(transmit.to) && lane == Lane::Frames;
             for route in tcp.routes.iter_mut().filter(is_its) {
                 route.miss(now, transmit.bytes);
             }

@@ -19,7 +19,9 @@ pub(super) struct Reader {
 
 /// The length of the record that these bytes begin, including its header.
 fn length(bytes: &[u8], max: usize) -> Result<usize, TooLong> {
-    let length = bytes.first_chunk().map_or(0, |it| u16::from_le_bytes(*it));
+    let length = bytes
+        .first_chunk()
+        .map_or(0, |prefix| u16::from_le_bytes(*prefix));
     match usize::from(length) {
         length if length <= max => Ok(HEADER + length),
         _ => Err(TooLong),
@@ -146,7 +148,7 @@ mod tests {
                 write(&mut queue, usize::from(most % 32));
             }
             write(&mut queue, usize::MAX);
-            received.iter().eq(records.iter().map(|it| &it.0))
+            received.iter().eq(records.iter().map(|record| &record.0))
         }
     }
 

@@ -50,8 +50,8 @@ impl Attempts {
 
     pub(super) fn begin(&mut self, now: Duration, timeout: Duration) {
         self.next = now + self.pause.unwrap_or(timeout);
-        let longer = self.pause.map(|it| it + it / GROWTH_DIVISOR);
-        self.pause = longer.filter(|it| *it < timeout);
+        let longer = self.pause.map(|pause| pause + pause / GROWTH_DIVISOR);
+        self.pause = longer.filter(|pause| *pause < timeout);
     }
 }
 

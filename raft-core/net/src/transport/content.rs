@@ -136,7 +136,9 @@ pub(super) fn read_content(bytes: &[u8]) -> Result<Content, DropReason> {
         _ => {}
     }
     if let Some(address) = bytes.strip_prefix(&CALL) {
-        let address = str::from_utf8(address).ok().and_then(|it| it.parse().ok());
+        let address = str::from_utf8(address)
+            .ok()
+            .and_then(|text| text.parse().ok());
         return address
             .filter(PeerAddress::is_one_host)
             .map(Content::Call)

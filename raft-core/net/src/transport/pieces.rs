@@ -70,13 +70,17 @@ impl Reassembly {
             sum, index, count, ..
         } = piece;
         self.0
-            .retain(|it| (it.sum, it.count) == (sum, count) && it.index != index);
+            .retain(|piece| (piece.sum, piece.count) == (sum, count) && piece.index != index);
         self.0.push(piece);
         if self.0.len() < usize::from(count) {
             return None;
         }
-        self.0.sort_unstable_by_key(|it| it.index);
-        let handshake: Bytes = self.0.iter().flat_map(|it| it.bytes.clone()).collect();
+        self.0.sort_unstable_by_key(|piece| piece.index);
+        let handshake: Bytes = self
+            .0
+            .iter()
+            .flat_map(|piece| piece.bytes.clone())
+            .collect();
         if crc32fast::hash(&handshake).to_le_bytes() != sum {
             return None;
         }

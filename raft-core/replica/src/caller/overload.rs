@@ -202,7 +202,7 @@ impl Overload {
 
     /// How many commands may be in flight, depending on whether the next one is patient. It is at least one.
     pub(super) fn limit(&self, is_patient: bool) -> usize {
-        let [all, patient] = self.limits.map(|it| it.commands);
+        let [all, patient] = self.limits.map(|limit| limit.commands);
         if is_patient { all.max(patient) } else { all }
     }
 

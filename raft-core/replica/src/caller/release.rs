@@ -27,7 +27,12 @@ impl<S: StateMachine> Caller<S> {
             self.awaits_release = false;
             return;
         };
-        let has_results = |id: &_| progress.sessions.get(id).is_some_and(|it| it.has_results());
+        let has_results = |id: &_| {
+            progress
+                .sessions
+                .get(id)
+                .is_some_and(|session| session.has_results())
+        };
         let predecessors = self.predecessors.get_or_insert_with(|| {
             self.closings = progress.predecessors(self.member, own);
             self.closings.clone()

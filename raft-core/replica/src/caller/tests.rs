@@ -25,7 +25,7 @@ impl StateMachine for Notes {
 }
 
 type Order = fn(Prepared<Notes>) -> Prepared<Notes>;
-const KEPT: Order = |it| it;
+const KEPT: Order = |prepared| prepared;
 const YIELDS: Order = Prepared::yielding;
 const ANY: Order = Prepared::in_any_order;
 
@@ -92,8 +92,8 @@ impl Cluster {
     fn deliver(&mut self, request: usize) {
         let (request, term) = (&self.requests[request], self.term);
         match request.sequence {
-            Some(it) if !self.proposed.allows(term, ID, it) => return,
-            Some(it) => self.proposed.record(term, ID, it),
+            Some(request) if !self.proposed.allows(term, ID, request) => return,
+            Some(request) => self.proposed.record(term, ID, request),
             None => {}
         }
         let stamp = Stamp {
@@ -117,48 +117,55 @@ impl Cluster {
 
     /// The commands of each request.
     fn sent(&self) -> Vec<Vec<usize>> {
-        let read = |it: &Submission| crate::request::read_new::<Notes>(&it.bytes).unwrap();
+        let read =
+            |submission: &Submission| crate::request::read_new::<Notes>(&submission.bytes).unwrap();
         let requests = self.requests.iter().map(read);
-        Vec::from_iter(requests.map(|it| it.commands.iter().map(|it| it.1).collect()))
+        Vec::from_iter(
+            requests.map(|request| request.commands.iter().map(|command| command.1).collect()),
+        )
     }
 }
 
 #[test]
 fn whatever_happens_to_requests_each_command_keeps_the_order_that_it_was_guaranteed() {
     fn holds(steps: Vec<(u8, usize)>) {
-        let mut it = Cluster::new().with_session();
+        let mut cluster = Cluster::new().with_session();
         // For each abandoned command: the next command and the next request at that time.
         let (mut abandoned, mut keeps_order) = (BTreeMap::new(), Vec::new());
         for (step, which) in steps {
             let recent = |count: usize| count.checked_sub(1 + which % 8);
             match (
                 step % 16,
-                recent(it.tickets.len()),
-                recent(it.requests.len()),
+                recent(cluster.tickets.len()),
+                recent(cluster.requests.len()),
             ) {
-                (0, ..) => it.change_leader(),
-                (1..3, ..) => it.wait(SECOND / (1 << (which % 6))),
+                (0, ..) => cluster.change_leader(),
+                (1..3, ..) => cluster.wait(SECOND / (1 << (which % 6))),
                 (3..7, Some(command), _) => {
                     abandoned
                         .entry(command)
-                        .or_insert((it.tickets.len(), it.requests.len()));
-                    it.abandon(command);
+                        .or_insert((cluster.tickets.len(), cluster.requests.len()));
+                    cluster.abandon(command);
                 }
-                (7..10, _, Some(request)) => it.deliver(request),
+                (7..10, _, Some(request)) => cluster.deliver(request),
                 _ => {
-                    it.submit([KEPT, YIELDS, ANY][which % 3]);
+                    cluster.submit([KEPT, YIELDS, ANY][which % 3]);
                     keeps_order.push(which % 3 == 0);
                 }
             }
         }
-        let retry = it.requests.len();
-        it.wait(RETRY_TIMEOUT * (1 << MAX_DOUBLINGS));
-        it.deliver_from(retry);
-        it.deliver_from(0);
-        let (log, sent) = (&it.replica.state().0, it.sent());
+        let retry = cluster.requests.len();
+        cluster.wait(RETRY_TIMEOUT * (1 << MAX_DOUBLINGS));
+        cluster.deliver_from(retry);
+        cluster.deliver_from(0);
+        let (log, sent) = (&cluster.replica.state().0, cluster.sent());
         for (command, keeps_order) in keeps_order.into_iter().enumerate() {
-            let runs = log.iter().filter(|it| **it == command).count();
-            let highest_before = log.iter().copied().take_while(|it| *it != command).max();
+            let runs = log.iter().filter(|logged| **logged == command).count();
+            let highest_before = log
+                .iter()
+                .copied()
+                .take_while(|logged| *logged != command)
+                .max();
             if let Some(&(next, request)) = abandoned.get(&command) {
                 assert!(runs == 0 || runs == 1 && highest_before < Some(next));
                 assert!(!sent[request..].concat().contains(&command));
@@ -189,7 +196,7 @@ fn an_abandoned_request_keeps_its_place_until_it_is_applied_or_its_retry_is_due(
 #[test]
 fn abandoning_neither_resends_a_command_nor_interrupts_the_pipeline() {
     let mut cluster = Cluster::new().with_session();
-    let [_, second] = [KEPT; 2].map(|it| cluster.submit(it));
+    let [_, second] = [KEPT; 2].map(|order| cluster.submit(order));
     cluster.abandon(second);
     cluster.submit(KEPT);
     assert_eq!(cluster.sent(), [[0], [1], [2]]);
@@ -209,7 +216,7 @@ fn clients_that_keep_leaving_do_not_postpone_the_retry_of_a_lost_session() {
 #[test]
 fn a_request_is_not_retried_while_the_members_work_off_those_before_it() {
     let mut cluster = Cluster::new().with_session();
-    for command in [ANY; 4].map(|it| cluster.submit(it)) {
+    for command in [ANY; 4].map(|order| cluster.submit(order)) {
         cluster.abandon(command);
     }
     cluster.submit(KEPT);
@@ -223,7 +230,7 @@ fn a_request_is_not_retried_while_the_members_work_off_those_before_it() {
 #[test]
 fn a_request_that_fits_nowhere_does_not_fail_the_last_command_that_still_waits_in_it() {
     let mut cluster = Cluster::new();
-    let [kept, abandoned] = [KEPT; 2].map(|it| cluster.submit(it));
+    let [kept, abandoned] = [KEPT; 2].map(|order| cluster.submit(order));
     cluster.deliver(0);
     cluster.abandon(abandoned);
     let bytes = cluster.requests[1].bytes.len();
@@ -235,10 +242,12 @@ fn a_request_that_fits_nowhere_does_not_fail_the_last_command_that_still_waits_i
 /// The order in which the commands 4 to 20 run. The first is patient, and the four before it have filled the window and timed out.
 fn order_after_timeouts(pause: Duration) -> Vec<usize> {
     let mut cluster = Cluster::new().with_session();
-    let impatient = [ANY; 4].map(|it| cluster.submit(it));
+    let impatient = [ANY; 4].map(|order| cluster.submit(order));
     cluster.submit(YIELDS);
     cluster.wait(SECOND / 2);
-    impatient.into_iter().for_each(|it| cluster.abandon(it));
+    impatient
+        .into_iter()
+        .for_each(|number| cluster.abandon(number));
     cluster.wait(pause);
     for order in [YIELDS, KEPT].into_iter().chain([YIELDS; 14]) {
         cluster.submit(order);
@@ -250,7 +259,7 @@ fn order_after_timeouts(pause: Duration) -> Vec<usize> {
 #[test]
 fn while_calls_time_out_the_newest_commands_follow_the_patient_and_the_ordered_ones() {
     let order = order_after_timeouts(SECOND / 4);
-    let place = |command| order.iter().position(|it| *it == command).unwrap();
+    let place = |command| order.iter().position(|logged| *logged == command).unwrap();
     assert!(
         order.starts_with(&[4, 6]) && place(20) < place(5),
         "{order:?}"
@@ -261,10 +270,12 @@ fn while_calls_time_out_the_newest_commands_follow_the_patient_and_the_ordered_o
 #[test]
 fn the_timeouts_of_other_clients_do_not_limit_patient_commands() {
     let mut cluster = Cluster::new().with_session();
-    let impatient = [ANY; 4].map(|it| cluster.submit(it));
-    let patient = [ANY; 8].map(|it| cluster.submit(it));
+    let impatient = [ANY; 4].map(|order| cluster.submit(order));
+    let patient = [ANY; 8].map(|order| cluster.submit(order));
     cluster.wait(SECOND / 2);
-    impatient.into_iter().for_each(|it| cluster.abandon(it));
+    impatient
+        .into_iter()
+        .for_each(|number| cluster.abandon(number));
     cluster.wait(SECOND / 4);
     // These requests were so slow that only one command of a new client may be in flight.
     (0..impatient.len()).for_each(|request| cluster.deliver(request));

@@ -59,7 +59,10 @@ pub(crate) fn set_aside(dir: &dyn Dir, may_bootstrap: bool) -> io::Result<Option
     sync()?;
     // `log-end` moves last. Without it, a partly moved log would pass as complete after a crash.
     for is_end in [false, true] {
-        for name in names.iter().filter(|it| (*it == log_end::NAME) == is_end) {
+        for name in names
+            .iter()
+            .filter(|name| (*name == log_end::NAME) == is_end)
+        {
             dir.rename(name, &format!("{target}/{name}"))?;
         }
         sync()?;
@@ -111,13 +114,15 @@ pub(super) fn set_aside_damaged(dir: &dyn Dir, name: &str) -> io::Result<()> {
     dir.rename(name, &format!("{DAMAGED}/{folder}.{file}.{count}"))?;
     [DAMAGED, folder]
         .into_iter()
-        .try_for_each(|it| dir.sync(it))
+        .try_for_each(|folder| dir.sync(folder))
 }
 
 /// The files that [`set_aside_damaged`] has moved.
 fn damaged(dir: &dyn Dir) -> io::Result<Vec<String>> {
     let is_own = |name: &String| {
-        let original = name.rsplit_once('.').and_then(|it| it.0.split_once('.'));
+        let original = name
+            .rsplit_once('.')
+            .and_then(|parts| parts.0.split_once('.'));
         original.is_some_and(|(folder, file)| own::is_own(folder, file))
     };
     let names = dir.list(DAMAGED)?.into_iter().filter(is_own);
@@ -133,8 +138,8 @@ fn data_of_cluster(dir: &dyn Dir, prefix: &str, cluster_id: u64) -> io::Result<V
     names.extend(own::paths(dir, prefix, segments::FOLDER)?);
     let id = postcard::to_vec(&cluster_id).map_err(io::Error::other)?;
     let has_id = |name: &String| {
-        let start = dir.open(name).and_then(|it| read_part(it, 0, SEARCHED));
-        start.is_ok_and(|bytes| bytes.windows(id.len()).any(|it| it == id))
+        let start = dir.open(name).and_then(|file| read_part(file, 0, SEARCHED));
+        start.is_ok_and(|bytes| bytes.windows(id.len()).any(|window| window == id))
     };
     let Some(proof) = names.iter().position(has_id) else {
         return Ok(Vec::new());

@@ -105,14 +105,14 @@ const RULES: &[Rule] = &[
             dir.create(INNER)?;
             Ok(dir.list(FOLDER)? == ["nested"]
                 && dir.list(NESTED)? == ["file"]
-                && dir.list("")?.iter().any(|it| it == TOP))
+                && dir.list("")?.iter().any(|name| name == TOP))
         },
     ),
     ("`list` returns all names of a large folder", |dir| {
-        let names = || (0..MANY).map(|it| format!("{INNER}{it}"));
-        names().try_for_each(|it| dir.create(&it).map(drop))?;
+        let names = || (0..MANY).map(|number| format!("{INNER}{number}"));
+        names().try_for_each(|name| dir.create(&name).map(drop))?;
         let count = dir.list(NESTED)?.len();
-        names().try_for_each(|it| dir.remove(&it))?;
+        names().try_for_each(|name| dir.remove(&name))?;
         Ok(count > MANY)
     }),
     (
@@ -161,7 +161,7 @@ pub fn check_dir(dir: &dyn Dir) -> io::Result<()> {
 }
 
 fn is_missing<T>(result: io::Result<T>) -> bool {
-    result.is_err_and(|it| it.kind() == ErrorKind::NotFound)
+    result.is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
 
 fn write(dir: &dyn Dir, name: &str, bytes: &[u8]) -> io::Result<Box<dyn File>> {

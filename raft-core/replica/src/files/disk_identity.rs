@@ -163,7 +163,7 @@ impl DiskIdentity {
     /// Whether the operator has declared the cluster's latest recovery to be a rehearsal.
     pub(crate) fn is_rehearsal(&self) -> bool {
         let rank = self.survivor().and_then(|id| self.bootstrap.0.get(&id));
-        rank.is_some_and(|it| it.attempt == REHEARSAL)
+        rank.is_some_and(|rank| rank.attempt == REHEARSAL)
     }
 
     /// The same directory under a new disk id, with files that must not be used.
@@ -200,7 +200,7 @@ impl DiskIdentity {
     /// Marks a [recovered](Self::recovered) cluster as a rehearsal.
     pub(crate) fn mark_rehearsal(&mut self, survivor: NodeId) {
         let rank = self.bootstrap.0.entry(survivor);
-        rank.and_modify(|it| it.attempt = REHEARSAL);
+        rank.and_modify(|rank| rank.attempt = REHEARSAL);
     }
 
     /// What a [recovered](Self::recovered) disk stores until its log is complete. Every release refuses to start with it.

@@ -55,7 +55,7 @@ enum Birth {
 impl Birth {
     fn of(dir: &dyn Dir, name: &str) -> Birth {
         let time = dir.birth_time(name);
-        time.map_or(Birth::Unknown, |it| Birth::At(it.as_micros() as u64))
+        time.map_or(Birth::Unknown, |time| Birth::At(time.as_micros() as u64))
     }
 
     /// Whether a file that has recorded this is a copy, given its `actual` birth time.
@@ -176,7 +176,10 @@ pub fn stored_counter(record: &[u8], peer: Option<NodeId>) -> Option<(u64, u64)>
     let (record, _) = DiskRecord::decode(record)?;
     match peer {
         None => Some((record.disk.0, record.counter)),
-        Some(id) => record.peers.get(&id).map(|it| (it.disk.0, it.counter)),
+        Some(id) => record
+            .peers
+            .get(&id)
+            .map(|sighting| (sighting.disk.0, sighting.counter)),
     }
 }
 

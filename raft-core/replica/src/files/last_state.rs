@@ -20,7 +20,10 @@ pub(crate) const MAX_STATE: u64 = 4 << 20;
 const MAX_LENGTH: u64 = 64 << 20;
 
 pub(crate) fn read(dir: &dyn Dir) -> Result<Option<Vec<u8>>, StoreError> {
-    match dir.open(NAME).and_then(|it| read_part(it, 0, MAX_LENGTH)) {
+    match dir
+        .open(NAME)
+        .and_then(|file| read_part(file, 0, MAX_LENGTH))
+    {
         Ok(image) => Ok(check_image(&*image).is_ok().then_some(image)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(StoreError::Io(dir.path(NAME), "read", error)),

@@ -48,7 +48,7 @@ pub(crate) fn foreign_namesake(dir: &dyn Dir) -> io::Result<Option<String>> {
     }
     let has_magic = |name: &String| {
         let length = MAGIC_PREFIX.len() as u64;
-        let start = dir.open(name).and_then(|it| read_part(it, 0, length));
+        let start = dir.open(name).and_then(|file| read_part(file, 0, length));
         start.is_ok_and(|start| start == MAGIC_PREFIX)
     };
     Ok(match names.iter().any(has_magic) {

@@ -70,7 +70,7 @@ impl QuotaDir {
     /// The size of the log and the snapshots.
     fn used(&self) -> u64 {
         let dir = &*self.0.dir;
-        let names = [segments::FOLDER, snapshots::FOLDER].map(|it| paths(dir, it));
+        let names = [segments::FOLDER, snapshots::FOLDER].map(|folder| paths(dir, folder));
         let names = names.into_iter().flatten().flatten();
         names.map(|name| length(dir, &name)).sum()
     }

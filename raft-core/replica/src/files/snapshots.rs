@@ -185,7 +185,7 @@ impl Snapshots {
         let mut others = self
             .positions(RECEIVING_SUFFIX)?
             .into_iter()
-            .filter(|it| Some(*it) != except);
+            .filter(|position| Some(*position) != except);
         others.try_for_each(|other| self.0.remove(&name(other, RECEIVING_SUFFIX)))
     }
 
@@ -196,7 +196,8 @@ impl Snapshots {
         used: &[LogPosition],
         damaged: &[LogPosition],
     ) -> io::Result<()> {
-        let is_old = |it: &LogPosition| it.index < newest.index && !used.contains(it);
+        let is_old =
+            |position: &LogPosition| position.index < newest.index && !used.contains(position);
         for position in damaged.iter().copied().filter(is_old) {
             self.set_aside_if_damaged(position)?;
         }
@@ -221,7 +222,9 @@ impl Snapshots {
     /// The last entry and the members of the newest snapshot, if its file is whole.
     pub(crate) fn newest_if_whole(&self) -> Option<(LogPosition, Membership)> {
         let newest = *self.reaching(LogPosition::default()).ok()?.first()?;
-        self.check(newest).ok().map(|it| (it.position, it.members))
+        self.check(newest)
+            .ok()
+            .map(|snapshot| (snapshot.position, snapshot.members))
     }
 
     /// A part of a snapshot's file.
@@ -274,7 +277,10 @@ impl Snapshots {
     /// The positions of the files with this suffix.
     fn positions(&self, suffix: &str) -> io::Result<Vec<LogPosition>> {
         let names = self.0.list(FOLDER)?;
-        Ok(names.iter().filter_map(|it| position(it, suffix)).collect())
+        Ok(names
+            .iter()
+            .filter_map(|name| position(name, suffix))
+            .collect())
     }
 
     /// Reads the header of a file, and returns it with the image.

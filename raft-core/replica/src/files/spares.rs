@@ -89,7 +89,7 @@ impl Spares {
 
     /// The bytes that [`release`](Stock::release) would free. `None` if the files are not known to exist.
     pub(super) fn held(&self) -> Option<u64> {
-        Some(self.held.load(Relaxed)).filter(|it| *it != MISSING)
+        Some(self.held.load(Relaxed)).filter(|bytes| *bytes != MISSING)
     }
 
     /// Whether all files exist, with any length.
@@ -218,6 +218,9 @@ impl Stock<'_> {
     pub(super) fn release(&mut self) -> u64 {
         let spares = self.spares;
         spares.held.store(MISSING, Relaxed);
-        SPARES.iter().filter_map(|it| spares.delete(it).ok()).sum()
+        SPARES
+            .iter()
+            .filter_map(|name| spares.delete(name).ok())
+            .sum()
     }
 }

@@ -48,8 +48,8 @@ pub(super) fn encode(
     disk_identity: Option<&DiskIdentity>,
 ) -> Vec<u8> {
     // Only a sequence without a length cannot be written, and there is none.
-    let (version, disk_identity) = disk_identity.map_or((3, Vec::new()), |it| {
-        (VERSION, postcard::to_vec(it).unwrap_or_default())
+    let (version, disk_identity) = disk_identity.map_or((3, Vec::new()), |identity| {
+        (VERSION, postcard::to_vec(identity).unwrap_or_default())
     });
     let Identity {
         cluster,

@@ -45,7 +45,10 @@ impl Batch {
     }
 
     fn push(&mut self, append: &Append, contents: &[Option<impl AsRef<[u8]>>]) {
-        let commands = contents.iter().flatten().map(|it| it.as_ref().len());
+        let commands = contents
+            .iter()
+            .flatten()
+            .map(|command| command.as_ref().len());
         self.frame
             .reserve(contents.len() * ENTRY_OVERHEAD + commands.sum::<usize>());
         self.entries.reserve(contents.len());

@@ -40,7 +40,7 @@ impl<T> Runs<T> {
     /// Appends an entry. Returns `None` if the index would overflow.
     pub(super) fn push(&mut self, entry: Entry<T>) -> Option<()> {
         let index = LogIndex(self.last().0.checked_add(1)?);
-        let is_plain = |it: &Entry<T>| it.change.is_none() && it.command.is_none();
+        let is_plain = |entry: &Entry<T>| entry.change.is_none() && entry.command.is_none();
         match self.runs.back_mut() {
             Some((last, run)) if run.term == entry.term && is_plain(run) && is_plain(&entry) => {
                 *last = index

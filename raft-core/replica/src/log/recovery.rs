@@ -261,7 +261,10 @@ impl<'a, T> Recovery<'a, T> {
             Some(log) => log,
             None => {
                 // The first frames of segment 1 were created atomically with the file, so a tear there is really corruption.
-                let cause = self.skipped.take().or(torn.filter(|it| it.segment == 1));
+                let cause = self
+                    .skipped
+                    .take()
+                    .or(torn.filter(|damage| damage.segment == 1));
                 let damage =
                     cause.unwrap_or(self.damage(end.length, "the first segments are missing"));
                 base = snapshot();
@@ -293,8 +296,8 @@ impl<'a, T> Recovery<'a, T> {
             // If compaction has deleted all entries, only the base remains.
             self.entries.get_or_insert(Runs::after(base.index));
         }
-        let follows = |it: &mut Runs<T>| {
-            it.after == base.index && (members.is_some() || it.last() == it.after)
+        let follows = |runs: &mut Runs<T>| {
+            runs.after == base.index && (members.is_some() || runs.last() == runs.after)
         };
         let entries = self.entries.take_if(follows)?;
         Some(Outline {
@@ -310,7 +313,7 @@ impl<'a, T> Recovery<'a, T> {
         base: LogPosition,
         members: Membership,
     ) -> Option<Outline<T>> {
-        let mut entries = self.entries.take_if(|it| it.after <= base.index)?;
+        let mut entries = self.entries.take_if(|runs| runs.after <= base.index)?;
         match entries.continue_after(base) {
             true => entries.delete(base.index),
             false => entries = Runs::after(base.index),

@@ -113,7 +113,10 @@ impl ChangePlan {
         let goal = self.first_goal(own, log)?;
         // For a while after a read replica has stopped, the leader still takes it for caught up. As a voter, it would use up a tolerated failure.
         if let (Some(MemberChange::Promote(id)), Some(log)) = (&goal, log)
-            && log.members.iter().any(|it| it.id == *id && !it.votes)
+            && log
+                .members
+                .iter()
+                .any(|status| status.id == *id && !status.votes)
             && *id != own
             && !responds(*id)
         {
@@ -131,8 +134,9 @@ impl ChangePlan {
         let log = log.ok_or(ChangeError::NoLog)?;
         if log.removed {
             // The leader no longer responds to this member. But it learns of its removal only when that is committed.
-            self.goals
-                .retain(|it| ![MemberChange::Known(own), MemberChange::Remove(own)].contains(it));
+            self.goals.retain(|change| {
+                ![MemberChange::Known(own), MemberChange::Remove(own)].contains(change)
+            });
             return self.is_done().then_some(None).ok_or(ChangeError::Removed);
         }
         if log.members.is_empty() {
@@ -144,18 +148,22 @@ impl ChangePlan {
         let Some((old, new)) = self.succession else {
             return Ok(self.goals.front().cloned());
         };
-        let find = |id| log.members.iter().find(|it| it.id == id);
+        let find = |id| log.members.iter().find(|status| status.id == id);
         match self.goals.front() {
             // The addition would find the id in place, and the removal would leave the cluster without the node.
             Some(MemberChange::Add(..)) if new == old => {
-                let highest = log.members.iter().map(|it| it.id).fold(old, NodeId::max);
+                let highest = log
+                    .members
+                    .iter()
+                    .map(|status| status.id)
+                    .fold(old, NodeId::max);
                 return Err(ChangeError::ReplacesItself(NodeId(
                     highest.0.saturating_add(1),
                 )));
             }
             // When a change is repeated, the old node may be gone already.
             Some(MemberChange::Add(_, address))
-                if find(old).or(find(new)).is_some_and(|it| it.learner) =>
+                if find(old).or(find(new)).is_some_and(|status| status.learner) =>
             {
                 self.goals[0] = MemberChange::AddLearner(new, address.clone());
             }
@@ -163,7 +171,9 @@ impl ChangePlan {
             // the successor of a permanent voter would otherwise be an extra node.
             Some(MemberChange::Remove(_)) => {
                 self.succession = None;
-                if find(old).map_or(log.missing.contains(&old), |it| !it.extra && !it.learner) {
+                if find(old).map_or(log.missing.contains(&old), |status| {
+                    !status.extra && !status.learner
+                }) {
                     self.goals.push_front(MemberChange::Promote(new));
                 }
                 return Ok(None);
@@ -295,7 +305,7 @@ mod tests {
     fn a_voter_that_is_named_as_a_replacement_is_not_to_be_emptied() {
         let refusal = Step::Refused(ChangeError::IsVoter(NEW));
         let error = ChangePlan::replace(OLD, NEW, "a".to_owned()).on_state(refusal);
-        assert!(error.is_err_and(|it| it.to_string().ends_with("an unused id")));
+        assert!(error.is_err_and(|error| error.to_string().ends_with("an unused id")));
     }
 
     #[test]

@@ -160,8 +160,9 @@ impl<S: Storage> Inline<S> {
                     notification.pass_to(&mut self.caller, now())
                 }
                 Output::Notice(Notice::Reply(token, Reply::Step(step))) => {
-                    self.change
-                        .take_if(|it| it.token == token && !matches!(step, Step::Waiting(_)));
+                    self.change.take_if(|pending| {
+                        pending.token == token && !matches!(step, Step::Waiting(_))
+                    });
                     return Output::Notice(Notice::Reply(token, Reply::Step(step)));
                 }
                 Output::Wait(time) => match Input::from_caller(&mut self.caller, now()) {
@@ -369,7 +370,8 @@ impl<S: Storage> Inline<S> {
     }
 
     fn rejoin(&mut self) {
-        self.stop_reason.take_if(|it| *it == Refusal::Removed);
+        self.stop_reason
+            .take_if(|refusal| *refusal == Refusal::Removed);
         self.caller.rejoin();
         // The member has dropped the reads that began meanwhile, and one that is still polled must end.
         if let Some(input) = self.reads.repeat() {

@@ -40,14 +40,16 @@ struct Window {
 impl Links {
     pub(crate) fn check(&self) -> Result<(), Violation> {
         ensure(
-            self.0.values().all(|it| {
-                it.controls.len() <= MAX_CONTROL_MESSAGES
-                    && (it.controls.is_empty() || it.ordered.credit == 0)
+            self.0.values().all(|link| {
+                link.controls.len() <= MAX_CONTROL_MESSAGES
+                    && (link.controls.is_empty() || link.ordered.credit == 0)
             }),
             "control messages wait only for send credit, and only a few of them",
         )?;
         ensure(
-            self.0.values().all(|it| it.unused < UNUSED_LINK_TIMEOUTS),
+            self.0
+                .values()
+                .all(|link| link.unused < UNUSED_LINK_TIMEOUTS),
             "an optional link is closed once it is unused",
         )
     }

@@ -73,7 +73,7 @@ impl StateWriter {
         let keeps_vote = self
             .state
             .voted_for
-            .is_none_or(|it| state.voted_for == Some(it));
+            .is_none_or(|candidate| state.voted_for == Some(candidate));
         ensure(
             (state.current_term, keeps_vote) > (self.state.current_term, false),
             "the stored term never falls, and a stored vote never changes",

@@ -60,8 +60,8 @@ impl Watchdog {
         let node = self.node.0;
         let running = self.activity.running();
         let call = running.or(blocked_job.map(|job| (READ, job)));
-        let ended = self.watched.take_if(|it| Some(it.call) != call);
-        if let Some(ended) = ended.filter(|it| it.is_reported) {
+        let ended = self.watched.take_if(|watched| Some(watched.call) != call);
+        if let Some(ended) = ended.filter(|watched| watched.is_reported) {
             let seconds = now.saturating_sub(ended.since).as_secs();
             info!(
                 event = "state_machine_resumed",

@@ -82,7 +82,11 @@ impl<A: Serialize + DeserializeOwned> AppliedState<A> {
 
     pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
         let bytes = write_verified(self)?;
-        if self.sessions.values().all(|it| it.foreign.is_empty()) {
+        if self
+            .sessions
+            .values()
+            .all(|session| session.foreign.is_empty())
+        {
             return Ok(bytes);
         }
         let mut opaque: AppliedState<Opaque> = value::read_untyped(&mut &*bytes)?;

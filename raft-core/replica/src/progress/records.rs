@@ -45,7 +45,9 @@ impl<A: Clone + Serialize + DeserializeOwned> SessionState<A> {
             }
             session.encode().or_else(|_| {
                 // Only the session around it has made a result too deep.
-                session.lost.extend(self.answers.iter().map(|it| it.0));
+                session
+                    .lost
+                    .extend(self.answers.iter().map(|answer| answer.0));
                 session.answers.remove_below(u64::MAX);
                 session.encode()
             })
@@ -111,7 +113,7 @@ impl<A: Clone + Serialize + DeserializeOwned> AppliedState<A> {
             records.extend(outdated.map(|(key, _)| (*key, None)));
             let session = self.sessions.get(id).map(SessionState::to_record);
             let mut session = session.transpose()?;
-            if let Some(large) = session.take_if(|it| it.len() > part) {
+            if let Some(large) = session.take_if(|record| record.len() > part) {
                 let with_id = |bytes| Some([&id.0.0.to_be_bytes()[..], bytes].concat());
                 let parts = large.chunks(part).map(with_id);
                 records.extend(parts.zip(&mut keys).map(|(record, key)| (key, record)));
@@ -127,7 +129,7 @@ impl<A: Clone + Serialize + DeserializeOwned> AppliedState<A> {
         records: impl Iterator<Item = (u64, Option<&'a Vec<u8>>)>,
     ) {
         for (key, record) in records.filter(|(key, _)| *key >= FIRST_PART) {
-            match record.and_then(|it| split_part(it)) {
+            match record.and_then(|record| split_part(record)) {
                 Some((id, _)) => self.parts.insert(key, id),
                 None => self.parts.remove(&key),
             };
@@ -162,7 +164,7 @@ mod tests {
     fn commit(progress: &mut AppliedState<Answer>) -> Changes {
         let records = progress.changed_records(progress.applied, Owner::default(), PART);
         let records = records.unwrap();
-        progress.records_stored(records.iter().map(|(key, it)| (*key, it.as_ref())));
+        progress.records_stored(records.iter().map(|(key, record)| (*key, record.as_ref())));
         records
     }
 
@@ -179,7 +181,8 @@ mod tests {
                 let first = step * 256;
                 let session = progress.touch_session(ids[usize::from(is_second)], first);
                 let answers = &mut session.unwrap().answers;
-                (first..first + u64::from(results)).for_each(|it| answers.insert(it, Answer::Fine));
+                (first..first + u64::from(results))
+                    .for_each(|number| answers.insert(number, Answer::Fine));
                 for (key, record) in commit(&mut progress) {
                     assert!(i64::try_from(key).is_ok());
                     match record {
@@ -187,7 +190,7 @@ mod tests {
                         None => stored.remove(&key),
                     };
                 }
-                assert!(stored.values().all(|it| it.len() <= PART + 8));
+                assert!(stored.values().all(|record| record.len() <= PART + 8));
                 let read = AppliedState::<Answer>::from_records::<Text>(stored.clone());
                 let mut read = read.unwrap().unwrap();
                 read.through = None;
@@ -213,8 +216,8 @@ mod tests {
         progress.advance(Duration::from_secs(4_000));
         let deleted = commit(&mut progress)
             .into_iter()
-            .filter(|it| it.1.is_none());
-        assert!(deleted.map(|it| it.0).eq([1, 3]));
+            .filter(|change| change.1.is_none());
+        assert!(deleted.map(|change| change.0).eq([1, 3]));
     }
 
     #[test]
@@ -226,7 +229,9 @@ mod tests {
         answers.insert(1, Answer::Unreadable);
         answers.insert(2, Answer::Fine);
         let records = commit(&mut progress).into_iter();
-        let records = records.map(|(key, it)| (key, it.unwrap())).collect();
+        let records = records
+            .map(|(key, record)| (key, record.unwrap()))
+            .collect();
         let read = AppliedState::<Answer>::from_records::<Text>(records);
         let mut read = read.unwrap().unwrap();
         assert!(read.sessions[&id].lost.iter().eq(&[1]));

@@ -39,10 +39,10 @@ impl<S: Storage> Replica<S> {
 
     /// Reads the progress from the database.
     pub(super) fn read_records(&mut self) -> io::Result<()> {
-        let records = self.call_mut(Method::Progress, |it| database(it)?.progress())?;
+        let records = self.call_mut(Method::Progress, |state| database(state)?.progress())?;
         // At index 0, the progress of a `Storage` implementation does not have the fingerprint of the initial state.
         let stored = AppliedState::from_records::<S>(records)?
-            .filter(|it| it.through.is_some() || it.applied != LogPosition::default());
+            .filter(|stored| stored.through.is_some() || stored.applied != LogPosition::default());
         self.durability = match stored {
             Some(_) => Durability::Saved,
             None => Durability::Foreign,
@@ -62,9 +62,9 @@ impl<S: Storage> Replica<S> {
         let records = self
             .progress
             .changed_records(through, self.owner, self.record_part)?;
-        self.call_mut(Method::Commit, |it| database(it)?.commit(&records))?;
+        self.call_mut(Method::Commit, |state| database(state)?.commit(&records))?;
         self.progress
-            .records_stored(records.iter().map(|(key, it)| (*key, it.as_ref())));
+            .records_stored(records.iter().map(|(key, record)| (*key, record.as_ref())));
         self.through = through;
         self.durability = Durability::Saved;
         Ok(())
@@ -72,14 +72,14 @@ impl<S: Storage> Replica<S> {
 
     /// Returns to the latest commit.
     pub(crate) fn roll_back(&mut self) -> io::Result<()> {
-        self.call_mut(Method::Rollback, |it| database(it)?.rollback())?;
+        self.call_mut(Method::Rollback, |state| database(state)?.rollback())?;
         self.read_records()?;
         self.stopped = None;
         Ok(())
     }
 
     pub(crate) fn sync(&mut self) -> io::Result<()> {
-        self.call_mut(Method::Sync, |it| database(it)?.sync())
+        self.call_mut(Method::Sync, |state| database(state)?.sync())
     }
 
     /// Replaces the contents by an image that includes the entries up to `through`. This does not sync.
@@ -102,11 +102,11 @@ impl<S: Storage> Replica<S> {
         let records = progress
             .changed_records(through, self.owner, self.record_part)?
             .into_iter();
-        let records = map_of(records.filter_map(|(key, it)| Some((key, it?))));
-        self.call_mut(Method::Import, |it| {
-            database(it)?.import(&mut chunks, &records)
+        let records = map_of(records.filter_map(|(key, record)| Some((key, record?))));
+        self.call_mut(Method::Import, |state| {
+            database(state)?.import(&mut chunks, &records)
         })?;
-        progress.records_stored(records.iter().map(|(key, it)| (*key, Some(it))));
+        progress.records_stored(records.iter().map(|(key, record)| (*key, Some(record))));
         self.progress = progress;
         self.through = through;
         self.stopped = None;
@@ -128,7 +128,7 @@ impl<S: Storage> Replica<S> {
 
     /// Discards a failed [`commit_initial_state`](Self::commit_initial_state), which can then be repeated.
     pub(crate) fn roll_back_initial_state(&mut self) -> io::Result<()> {
-        self.call_mut(Method::Rollback, |it| database(it)?.rollback())
+        self.call_mut(Method::Rollback, |state| database(state)?.rollback())
     }
 
     /// Stores the initial progress of a database.

@@ -137,7 +137,7 @@ impl<S: Storage> Replica<S> {
                 .state
                 .0
                 .as_ref()
-                .is_some_and(|it| it.in_memory().is_some())
+                .is_some_and(|state| state.in_memory().is_some())
         {
             progress.to_mut().writer = Some(S::VERSION);
         }

@@ -25,7 +25,7 @@ pub(super) fn record(
     fingerprint: Option<u64>,
     is_in_doubt: bool,
 ) {
-    if let Some(seen) = fields.iter_mut().find(|it| it.name == name) {
+    if let Some(seen) = fields.iter_mut().find(|seen| seen.name == name) {
         seen.sum = seen.sum.zip(fingerprint).map(|(a, b)| a.wrapping_add(b));
         seen.is_in_doubt |= is_in_doubt;
     } else if fields.len() < MAX_FIELDS {
@@ -48,13 +48,15 @@ fn fields_of(value: &impl Serialize) -> Vec<Seen> {
 /// Adds the fields in which serializing the value fails to its error.
 pub(super) fn explain_unwritable(value: &impl Serialize, error: &WalkError) -> String {
     let mut fields = fields_of(value);
-    fields.retain(|it| it.sum.is_none());
+    fields.retain(|seen| seen.sum.is_none());
     with_names(error.to_string(), fields)
 }
 
 /// Explains a failed round trip, given the decoded value or the decoder's error.
 pub(super) fn explain<T: Serialize>(value: &T, read: Result<T, impl ToString>) -> String {
-    let read = read.map(|it| fields_of(&it)).map_err(|it| it.to_string());
+    let read = read
+        .map(|value| fields_of(&value))
+        .map_err(|error| error.to_string());
     describe(fields_of(value), read)
 }
 
@@ -63,7 +65,7 @@ fn describe(mut fields: Vec<Seen>, read: Result<Vec<Seen>, String>) -> String {
     fields.retain(|own| match &read {
         Ok(read) => !read
             .iter()
-            .any(|it| it.name == own.name && it.sum == own.sum),
+            .any(|seen| seen.name == own.name && seen.sum == own.sum),
         Err(_) => own.is_in_doubt,
     });
     let cause = read.err().unwrap_or("the decoded value differs".to_owned());
@@ -71,7 +73,7 @@ fn describe(mut fields: Vec<Seen>, read: Result<Vec<Seen>, String>) -> String {
 }
 
 fn with_names(cause: String, fields: Vec<Seen>) -> String {
-    let names: Vec<_> = fields.into_iter().map(|it| it.name).collect();
+    let names: Vec<_> = fields.into_iter().map(|seen| seen.name).collect();
     match names.is_empty() {
         true => cause,
         false => format!("{cause}; look at `{}`", names.join("`, `")),

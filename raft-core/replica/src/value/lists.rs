@@ -38,21 +38,21 @@ pub(super) fn is_of_other_crate(name: &str) -> bool {
         Some(("alloc" | "core" | "std", outer)) => {
             WRAPPERS.contains(&outer) && is_of_other_crate(parameters)
         }
-        found => found.is_some_and(|it| LISTS.contains(&it)) && !parameters.contains('&'),
+        found => found.is_some_and(|found| LISTS.contains(&found)) && !parameters.contains('&'),
     }
 }
 
 /// Whether this is a `serde_json::Value`, possibly behind pointers.
 pub(super) fn is_json(name: &str) -> bool {
-    let is_wrapper = |it: &str| {
-        it.rsplit(':')
+    let is_wrapper = |path: &str| {
+        path.rsplit(':')
             .next()
-            .is_some_and(|it| WRAPPERS.contains(&it))
+            .is_some_and(|name| WRAPPERS.contains(&name))
     };
     let outer = name
         .trim_end_matches('>')
         .strip_suffix("serde_json::value::Value");
-    outer.is_some_and(|it| it.rsplit('<').skip(1).all(is_wrapper))
+    outer.is_some_and(|outer| outer.rsplit('<').skip(1).all(is_wrapper))
 }
 
 #[cfg(test)]

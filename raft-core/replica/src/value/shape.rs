@@ -63,7 +63,7 @@ impl Fold for Shape {
     fn push(&mut self, group: Group, key: Option<Self>, value: Self) {
         match (self, key) {
             (Shape::List(items), _) if group == Group::Set => {
-                items.insert(items.partition_point(|it| *it <= value), value);
+                items.insert(items.partition_point(|shape| *shape <= value), value);
             }
             (Shape::List(items), _) => items.push(value),
             (Shape::Map(pairs), Some(key)) => _ = pairs.insert(key, value),

@@ -65,7 +65,9 @@ impl Form {
                 tree::write(&mut to, value)?;
             }
         }
-        to.into_inner().map(drop).map_err(|it| it.into_error())
+        to.into_inner()
+            .map(drop)
+            .map_err(|error| error.into_error())
     }
 }
 

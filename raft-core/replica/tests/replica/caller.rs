@@ -247,7 +247,7 @@ fn is_refused_after(setbacks: [Setback; 3], is_sent: bool) -> bool {
     results.push(member.caller.give_up(ticket));
     results
         .iter()
-        .any(|it| matches!(it, Err(CommandError::Refused(_))))
+        .any(|result| matches!(result, Err(CommandError::Refused(_))))
 }
 
 /// A client repeats a refused command, which would run twice if its request is still committed.
@@ -328,7 +328,7 @@ fn the_version_of_the_latest_binary_of_each_member_is_used() {
 fn an_initial_member_with_a_different_state_stops_and_both_sides_report_it() {
     let mut first = Member::bootstrap(1, List(vec![1, 2]));
     let mut second = Member::bootstrap(2, List(vec![2, 1]));
-    let openings = [&mut first, &mut second].map(|it| it.caller.request(START).unwrap());
+    let openings = [&mut first, &mut second].map(|member| member.caller.request(START).unwrap());
     let member = NodeId(1);
     assert_eq!(
         second.commit(&openings[0]),
@@ -379,7 +379,7 @@ fn the_leader_skips_its_check_only_for_commands_that_round_trip_exactly() {
 #[test]
 fn a_command_that_is_abandoned_on_a_removed_member_is_not_sent_to_its_next_leader() {
     let mut member = opened();
-    let [abandoned, _] = [0, 1].map(|it| member.caller.submit(note(it, 1), START).unwrap());
+    let [abandoned, _] = [0, 1].map(|number| member.caller.submit(note(number, 1), START).unwrap());
     let _lost = member.requests(START);
     member.caller.stop(Refusal::Removed);
     member.caller.abandon(abandoned).unwrap_err();

@@ -45,7 +45,10 @@ enum Outcome<'a> {
 fn load<New: Value, const VERSION: u32>(old: State<impl Value, VERSION>, expected: Outcome<'_>) {
     let (form, old, mut image) = (old.form, Replica::open(old).unwrap(), Vec::new());
     old.backup(None).unwrap()(&mut image).unwrap();
-    assert_eq!(image.windows(4).any(|it| it == b"Some"), form.is_some());
+    assert_eq!(
+        image.windows(4).any(|window| window == b"Some"),
+        form.is_some()
+    );
     let mut new = Replica::open(State::<New>::default()).unwrap();
     let lost = new
         .restore(&*image)
@@ -147,7 +150,7 @@ fn nested() -> Nested {
 
 fn map<T: Clone, M: FromIterator<(String, T)>>(value: T) -> M {
     (0..50)
-        .map(|it| (format!("key {it}"), value.clone()))
+        .map(|number| (format!("key {number}"), value.clone()))
         .collect()
 }
 
@@ -199,13 +202,13 @@ changes! {
 
 #[test]
 fn a_cache_may_be_dropped() {
-    let it = Cached {
+    let cached = Cached {
         id: 7,
         cache: (user(), vec![user()], map(user()), Plan::Paid, 0.1),
     };
-    let owner = it.clone();
+    let owner = cached.clone();
     let first = Owner {
-        owner: (0.5, it.clone()),
+        owner: (0.5, cached.clone()),
     };
     load::<Holder<(f64, Cached)>, 1>(
         State {
@@ -214,16 +217,32 @@ fn a_cache_may_be_dropped() {
         },
         Quiet,
     );
-    load::<Cached, 1>(State { it, form: None }, Quiet);
-    let it = Owner { owner };
-    load::<Holder<Cached>, 1>(State { it, form: None }, Quiet);
-    let it = FlatCache {
+    load::<Cached, 1>(
+        State {
+            it: cached,
+            form: None,
+        },
+        Quiet,
+    );
+    let owned = Owner { owner };
+    load::<Holder<Cached>, 1>(
+        State {
+            it: owned,
+            form: None,
+        },
+        Quiet,
+    );
+    let flat = FlatCache {
         id: Id { id: 7 },
         cache: "text".to_owned(),
     };
-    let it = (Some(Ok::<u8, u8>(1)), it);
+    let pair = (Some(Ok::<u8, u8>(1)), flat);
     // This struct omits its empty cache without a trace, so its own image must be declared.
-    let own = Replica::open(State::<_> { it, form: None }).unwrap();
+    let own = Replica::open(State::<_> {
+        it: pair,
+        form: None,
+    })
+    .unwrap();
     let error = own.image().unwrap()(&mut Vec::new()).unwrap_err();
     assert!(error.to_string().contains("`it.cache`"), "{error}");
 }
@@ -282,12 +301,18 @@ fn a_loss_is_found_beside_too_many_combinations_of_variants() {
     }
     let variants = [Path::A, Path::B, Path::C, Path::D, Path::E, Path::F];
     let path = |number: usize| {
-        let digits = (0..5).map(|it| number / 6_usize.pow(it) % 6);
+        let digits = (0..5).map(|place| number / 6_usize.pow(place) % 6);
         digits.fold(Path::End, |inner, digit| variants[digit](Box::new(inner)))
     };
-    let it = Paths {
+    let all = Paths {
         paths: (0..6_usize.pow(5)).map(path).collect(),
         user: user(),
     };
-    load::<Paths<Id>, 1>(State { it, form: None }, Found("it.user.full_name"));
+    load::<Paths<Id>, 1>(
+        State {
+            it: all,
+            form: None,
+        },
+        Found("it.user.full_name"),
+    );
 }

@@ -99,7 +99,9 @@ fn a_command_runs_once_however_often_and_late_it_is_proposed() {
         for round in 0..4 {
             for session in 0..2 {
                 sessions[session].repeat();
-                let entry = sessions[session].request().map(|it| at(0).entry(&it));
+                let entry = sessions[session]
+                    .request()
+                    .map(|request| at(0).entry(&request));
                 old.extend(entry.clone());
                 // Now and then only an old entry is committed.
                 let repeated = old[(number as usize * 7 + round * 3 + session) % old.len()].clone();
@@ -200,7 +202,9 @@ fn cluster_time_continues_across_leaders_at_the_rate_of_their_clocks() {
     let mut clock = Clock::new(ms(70_000));
     let mut times = Vec::new();
     for turn in 0..=100_usize {
-        let applied = turn.checked_sub(3).map_or(ms(500), |it| times[it]);
+        let applied = turn
+            .checked_sub(3)
+            .map_or(ms(500), |earlier| times[earlier]);
         times.push(clock.time(applied, ms(70_000 + 4 * turn as u64)));
     }
     assert_eq!(times[100], ms(500 + 400));

@@ -105,7 +105,7 @@ fn check_node(node: Option<u64>) -> Result<String, String> {
             *path = Some(".".into());
         }
     }
-    let credential = values.key_file.take_if(|it| requires_systemd(it));
+    let credential = values.key_file.take_if(|path| requires_systemd(path));
     let mut settings = match options.store.requires_systemd() {
         true => options.settings_without_store_files()?,
         false => options.settings()?,

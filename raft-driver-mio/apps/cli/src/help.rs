@@ -36,14 +36,19 @@ fn text(styled: &StyledStr) -> String {
 
 /// Replaces the flat list of commands in the help of `cli`.
 pub(crate) fn grouped(cli: Command) -> Command {
-    let names = cli.get_subcommands().map(|it| it.get_name().len());
+    let names = cli
+        .get_subcommands()
+        .map(|command| command.get_name().len());
     let width = names.max().unwrap_or(0);
     let style = cli.get_styles();
     let (header, literal) = (style.get_header(), style.get_literal());
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in GROUPS {
         template += &format!("\n{header}{heading}:{header:#}\n");
-        for command in names.split(' ').filter_map(|it| cli.find_subcommand(it)) {
+        for command in names
+            .split(' ')
+            .filter_map(|name| cli.find_subcommand(name))
+        {
             let (name, about) = (command.get_name(), command.get_about());
             let about = about.map(text).unwrap_or_default();
             template += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
@@ -83,7 +88,7 @@ fn shortened_option(option: Arg) -> Arg {
     let Some((name, help)) = option.get_long().zip(option.get_help()) else {
         return option;
     };
-    let is_common = COMMON_OPTIONS.split(' ').any(|it| it == name);
+    let is_common = COMMON_OPTIONS.split(' ').any(|common| common == name);
     let (long, mut short) = (option.get_long_help().unwrap_or(help).clone(), text(help));
     short.truncate(
         short
@@ -119,13 +124,13 @@ mod tests {
         cli.build();
         for command in cli
             .get_subcommands_mut()
-            .filter(|it| it.get_name() != "help")
+            .filter(|command| command.get_name() != "help")
         {
             let [short, long] =
-                [command.render_help(), command.render_long_help()].map(|it| it.to_string());
+                [command.render_help(), command.render_long_help()].map(|help| help.to_string());
             assert!(short.lines().count() <= 36, "{short}");
-            let shown = command.get_arguments().filter(|it| !it.is_hide_set());
-            for name in shown.filter_map(|it| it.get_long()) {
+            let shown = command.get_arguments().filter(|arg| !arg.is_hide_set());
+            for name in shown.filter_map(|arg| arg.get_long()) {
                 assert!(long.contains(&format!(" --{name}")), "{name}");
             }
         }

@@ -181,7 +181,7 @@ fn print_help_or_error(error: &clap::Error) -> ExitCode {
     let subcommand = std::env::args_os().nth(1);
     let is_member = subcommand
         .as_ref()
-        .is_some_and(|it| it == "node" || it == "exec");
+        .is_some_and(|name| name == "node" || name == "exec");
     if is_member && error.use_stderr() && !std::io::stderr().is_terminal() {
         output::print_or_give_up(&error.to_string());
     } else {

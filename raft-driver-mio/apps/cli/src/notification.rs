@@ -141,7 +141,7 @@ impl Notification {
             (format!("RAFT_{}", name.to_uppercase()), value)
         };
         let password_file =
-            (self.password_file.clone()).map(|it| ("RAFT_KV_PASSWORD_FILE".to_owned(), it));
+            (self.password_file.clone()).map(|path| ("RAFT_KV_PASSWORD_FILE".to_owned(), path));
         fields.map(variable).chain(password_file).collect()
     }
 

@@ -21,7 +21,7 @@ pub(crate) fn client(authorities: &Path) -> Result<Arc<ClientConfig>, String> {
     let mut roots = RootCertStore::empty();
     let text = read(OPTION, authorities)?;
     let certificates =
-        Access::read_certificates(&text).map_err(|it| wrong(OPTION, authorities, it))?;
+        Access::read_certificates(&text).map_err(|error| wrong(OPTION, authorities, error))?;
     // Each certificate has been parsed already, so none is skipped.
     roots.add_parsable_certificates(certificates.into_iter().map(Into::into));
     let config = ClientConfig::builder_with_provider(default_provider().into())

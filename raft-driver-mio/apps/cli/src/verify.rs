@@ -140,19 +140,19 @@ fn describe(path: &Path, verified: &Verified) -> String {
     )];
     lines.extend(findings.iter().map(Finding::to_string));
     let has = |is_it: fn(&Finding) -> bool| findings.iter().any(is_it);
-    let result = if has(|it| matches!(it, Finding::Damage(_))) {
+    let result = if has(|finding| matches!(finding, Finding::Damage(_))) {
         "damaged, but the node can start"
-    } else if has(|it| matches!(it, Finding::StateDiscarded)) {
+    } else if has(|finding| matches!(finding, Finding::StateDiscarded)) {
         "intact, but without a state"
-    } else if has(|it| matches!(it, Finding::Rehearsal)) {
+    } else if has(|finding| matches!(finding, Finding::Rehearsal)) {
         "intact, but from a rehearsal"
-    } else if has(|it| matches!(it, Finding::StateDiffers)) {
+    } else if has(|finding| matches!(finding, Finding::StateDiffers)) {
         "intact, but its state differs from that of other members"
-    } else if has(|it| matches!(it, Finding::OtherStateMachine(_))) {
+    } else if has(|finding| matches!(finding, Finding::OtherStateMachine(_))) {
         "intact, but not for raft node or raft exec of this release"
-    } else if has(|it| matches!(it, Finding::TornWrite(..))) {
+    } else if has(|finding| matches!(finding, Finding::TornWrite(..))) {
         "intact, except for a torn write that a start repairs"
-    } else if has(|it| matches!(it, Finding::NoDiskRecord(_))) {
+    } else if has(|finding| matches!(finding, Finding::NoDiskRecord(_))) {
         "intact, except for a missing file"
     } else if last.index.0 == 0 {
         "empty: this node has no entries"

@@ -52,8 +52,8 @@ pub(crate) fn names() -> impl Iterator<Item = (String, String)> {
     // Only an application with a state machine of its own has these two.
     let settings = Setting::ALL
         .iter()
-        .filter(|it| !matches!(it, Setting::MaxVersion | Setting::Dropped));
-    let options = settings.map(|it| (it.to_string(), format!("--{}", it.option())));
+        .filter(|setting| !matches!(setting, Setting::MaxVersion | Setting::Dropped));
+    let options = settings.map(|setting| (setting.to_string(), format!("--{}", setting.option())));
     options.chain(COMMANDS.map(|(name, command)| (name.to_owned(), command.to_owned())))
 }
 

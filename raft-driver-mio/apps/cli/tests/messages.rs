@@ -55,9 +55,9 @@ fn literals(source: &str) -> Vec<String> {
             continue;
         }
         let mut is_escaped = false;
-        let end = rest.find(|it| {
-            let ends = it == '"' && !is_escaped;
-            is_escaped = it == '\\' && !is_escaped;
+        let end = rest.find(|character| {
+            let ends = character == '"' && !is_escaped;
+            is_escaped = character == '\\' && !is_escaped;
             ends
         });
         let (literal, after) = rest.split_at(end.expect("a closing quote"));
@@ -65,7 +65,11 @@ fn literals(source: &str) -> Vec<String> {
         let attributes = ["from = ", "into = ", "with = ", "_if = ", "default = "];
         let names = ["const TARGET: &str = ", "const MARKER: &str = "];
         let is_name = names.iter().any(|name| before.ends_with(name));
-        if !is_name && !attributes.iter().any(|it| before.ends_with(it)) {
+        if !is_name
+            && !attributes
+                .iter()
+                .any(|attribute| before.ends_with(attribute))
+        {
             let words = literal.split_whitespace().filter(|word| *word != "\\");
             literals.push(words.collect::<Vec<_>>().join(" "));
         }
@@ -92,7 +96,8 @@ fn messages() -> Vec<String> {
 
 /// The words of a text, without punctuation.
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    let words = text.split(|it: char| !it.is_alphanumeric() && !"-_:".contains(it));
+    let words =
+        text.split(|character: char| !character.is_alphanumeric() && !"-_:".contains(character));
     words
         .map(|word| word.trim_end_matches(':'))
         .filter(|word| !word.is_empty())
@@ -113,7 +118,9 @@ fn is_option(word: &str) -> bool {
 fn the_library_names_no_option_and_no_command() {
     let (_, help, _) = said(&mut raft(["--help"]));
     let entries = help.lines().filter_map(|line| line.strip_prefix("  "));
-    let commands: BTreeSet<_> = entries.filter_map(|it| it.split(' ').next()).collect();
+    let commands: BTreeSet<_> = entries
+        .filter_map(|entry| entry.split(' ').next())
+        .collect();
     assert!(commands.contains("keygen"), "{help}");
     for message in messages() {
         let words: Vec<_> = words(&message).collect();

@@ -28,7 +28,10 @@ fn arguments(start: &str) -> Vec<String> {
 fn the_exec_command_is_valid_and_runs() {
     let hosts = Hosts::new(3);
     let commands = blocks(README, "sh").concat();
-    for line in commands.lines().filter(|it| it.starts_with("raft keygen")) {
+    for line in commands
+        .lines()
+        .filter(|line| line.starts_with("raft keygen"))
+    {
         let words = line.split_whitespace().take_while(|word| *word != "#");
         let (code, _, error) = said(raft(words.skip(1)).current_dir(&hosts.dir));
         assert_eq!(code, Some(0), "{error}");

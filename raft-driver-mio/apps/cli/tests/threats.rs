@@ -35,7 +35,9 @@ fn is_test(name: &str) -> bool {
 
 /// The first and the last column of each row of the table whose head begins with `head`.
 fn rows<'a>(document: &'a str, head: &str) -> Vec<(&'a str, &'a str)> {
-    let table = document.split("\n\n").find(|it| it.starts_with(head));
+    let table = document
+        .split("\n\n")
+        .find(|paragraph| paragraph.starts_with(head));
     let lines = table.expect("a table").lines().skip(2);
     lines
         .map(|line| {
@@ -83,7 +85,7 @@ fn the_named_tests_and_faults_exist() {
 fn quic_and_tls_types_are_not_in_the_public_api() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut directories = ["../kv/src", "../../src", "../../../raft-core/net/src"]
-        .map(|it| here.join(it))
+        .map(|folder| here.join(folder))
         .to_vec();
     let mut users = 0;
     while let Some(directory) = directories.pop() {

@@ -74,10 +74,10 @@ fn documented_events() -> BTreeSet<String> {
             cells.len() == 4 && !cells.contains(&""),
             "incomplete: {row}"
         );
-        for name in cells[3].split(", ").filter(|it| *it != "none") {
+        for name in cells[3].split(", ").filter(|name| *name != "none") {
             let condition = serde_json::from_str(&name.replace('`', "\""));
             assert!(
-                condition.is_ok_and(|it| Condition::ALL.contains(&it)),
+                condition.is_ok_and(|condition| Condition::ALL.contains(&condition)),
                 "no condition: {row}"
             );
         }

@@ -92,7 +92,8 @@ impl Bytes {
     pub(crate) fn append(&mut self, more: &[u8], reuse: Reuse) {
         let (before, length) = (self.len(), self.len() + more.len());
         if let Repr::Shared(unused, bytes) = &mut self.0
-            && let Some(free) = Arc::get_mut(bytes).and_then(|it| it.get_mut(before..length))
+            && let Some(free) =
+                Arc::get_mut(bytes).and_then(|buffer| buffer.get_mut(before..length))
         {
             free.copy_from_slice(more);
             *unused -= more.len() as u32;

@@ -149,7 +149,7 @@ impl<K: Ranked, V: Clone> Map<K, V> {
             match node {
                 Node::Leaf(entries) => visit(entries.ranks(), &entries)?,
                 Node::Branch(children) => {
-                    rest.extend(children.iter().rev().map(|(_, it)| it.clone()))
+                    rest.extend(children.iter().rev().map(|(_, node)| node.clone()))
                 }
             }
         }

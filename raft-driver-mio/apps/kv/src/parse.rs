@@ -270,7 +270,7 @@ pub(crate) fn info(call: &Call) -> Parsed<Read> {
     for word in call.arguments.iter() {
         if let Some(position) = SECTIONS
             .iter()
-            .position(|it| word.eq_ignore_ascii_case(it.as_bytes()))
+            .position(|section| word.eq_ignore_ascii_case(section.as_bytes()))
         {
             named[position] = Some(SECTIONS[position]);
         }

@@ -177,6 +177,6 @@ impl Shortages {
     /// The most severe shortage at this cluster time.
     pub(crate) fn at(&self, time: Duration) -> Option<Shortage> {
         let mut latest = [self.retaining, self.short].into_iter().flatten();
-        latest.find(|it| time < it.until)
+        latest.find(|shortage| time < shortage.until)
     }
 }

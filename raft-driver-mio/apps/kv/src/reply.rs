@@ -79,7 +79,10 @@ impl Reply {
             Reply::Array(items) | Reply::Push(items) | Reply::Several(items) => {
                 items.iter().map(Reply::size).sum()
             }
-            Reply::Map(pairs) => pairs.iter().map(|(name, it)| name.size() + it.size()).sum(),
+            Reply::Map(pairs) => pairs
+                .iter()
+                .map(|(name, reply)| name.size() + reply.size())
+                .sum(),
         };
         content + 16
     }
@@ -148,6 +151,9 @@ pub(crate) fn write_bytes(output: &mut Vec<u8>, kind: u8, prefix: &str, bytes: &
 fn write_line(output: &mut Vec<u8>, kind: u8, text: &str) {
     output.push(kind);
     let is_break = |byte| matches!(byte, b'\r' | b'\n');
-    output.extend(text.bytes().map(|it| if is_break(it) { b' ' } else { it }));
+    output.extend(
+        text.bytes()
+            .map(|byte| if is_break(byte) { b' ' } else { byte }),
+    );
     output.extend(b"\r\n");
 }

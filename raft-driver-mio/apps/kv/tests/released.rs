@@ -125,9 +125,14 @@ fn golden_image() {
 /// A session has gained two fields, which older members skip.
 fn without_new_fields(mut content: Vec<u8>) -> Vec<u8> {
     for (name, value) in [(&b"\xa5nonce"[..], 9), (b"\xa6member", 1)] {
-        while let Some(at) = content.windows(name.len()).position(|it| it == name) {
+        while let Some(at) = content
+            .windows(name.len())
+            .position(|window| window == name)
+        {
             content.drain(at..at + name.len() + value);
-            let first = content[..at].windows(5).rposition(|it| it == b"\xa4used");
+            let first = content[..at]
+                .windows(5)
+                .rposition(|window| window == b"\xa4used");
             // The number of fields.
             content[first.expect("a session") - 1] -= 1;
         }

@@ -284,12 +284,17 @@ fn a_client_of_a_member_that_shuts_down_learns_the_result_of_every_write_that_ra
     };
     let mut other = connect(&members[1].1);
     let acknowledged: u64 = std::thread::scope(|scope| {
-        let threads = clients.each_mut().map(|it| scope.spawn(|| count(it)));
+        let threads = clients
+            .each_mut()
+            .map(|client| scope.spawn(|| count(client)));
         wait_until("some writes", || {
             other.ask("GET n").parse().unwrap_or(0) > 50
         });
         store.shutdown(raft_driver_mio::Work::Ended);
-        threads.map(|it| it.join().expect("a count")).iter().sum()
+        threads
+            .map(|thread| thread.join().expect("a count"))
+            .iter()
+            .sum()
     });
     assert_eq!(other.ask("GET n"), acknowledged.to_string());
 }

@@ -17,7 +17,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     db.migrate(&["CREATE TABLE notes(id INTEGER PRIMARY KEY, body TEXT)"])?;
     for line in std::io::stdin().lines() {
         db.execute("INSERT INTO notes(body) VALUES(?)", [line?])?;
-        let notes: Vec<(i64, String)> = db.query("SELECT * FROM notes", (), |it| it.try_into())?;
+        let notes: Vec<(i64, String)> =
+            db.query("SELECT * FROM notes", (), |row| row.try_into())?;
         println!("{notes:?}");
     }
     Ok(())

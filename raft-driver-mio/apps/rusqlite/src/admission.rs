@@ -75,7 +75,7 @@ impl<P: Procedure> Db<P> {
         let (id, engine) = (self.member().id(), &self.0.engine);
         let membership = || {
             let of = |log: raft_driver_mio::status::LogStatus| Membership {
-                members: Vec::from_iter(log.members.iter().map(|it| it.id)),
+                members: Vec::from_iter(log.members.iter().map(|status| status.id)),
                 missing: log.missing,
             };
             self.member().latest().log.map(of).unwrap_or_default()
@@ -123,13 +123,14 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
         test: impl Fn(&Announcement) -> bool,
     ) -> impl Iterator<Item = (&NodeId, &Announcement)> {
         let is_peer = |id: &NodeId| *id != self.id && self.membership.members.contains(id);
-        (self.facts.engines.iter()).filter(move |(id, it)| test(it) && is_peer(id))
+        (self.facts.engines.iter())
+            .filter(move |(id, announcement)| test(announcement) && is_peer(id))
     }
 
     /// Until a new or an upgraded member has applied its own announcement, it may not even know the schema.
     fn is_ordinary<P>(&self, command: &Command<P>) -> bool {
         let own = self.facts.engines.get(&self.id);
-        own.is_some_and(|it| it.engine == self.engine.description)
+        own.is_some_and(|announcement| announcement.engine == self.engine.description)
             && command.revision <= COMMON_REVISION
             && self.engine.extensions_in(command).next().is_none()
     }
@@ -186,7 +187,10 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
 
     /// The text of a list shows these mistakes, so they need no revision.
     fn check_text(&self, all: &[Statement]) -> Result<(), Error> {
-        if let Some(name) = all.first().and_then(|it| text::unset_counter(&it.0)) {
+        if let Some(name) = all
+            .first()
+            .and_then(|statement| text::unset_counter(&statement.0))
+        {
             return refuse(format!(
                 "{name}() is always 0 at the start of a call: use RETURNING in the earlier write, or put both into one `transaction`"
             ));
@@ -208,8 +212,10 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
     /// Versions of SQLite round the coordinates of an R-tree differently, so even ordinary writes would make the members differ.
     fn check_versions(&self) -> Result<(), Error> {
         let own = engine::version(&self.engine.description);
-        let peers = self.peers(|it| engine::version(&it.engine) != own);
-        let mut all = Vec::from_iter(peers.map(|(id, it)| (engine::version(&it.engine), *id)));
+        let peers = self.peers(|announcement| engine::version(&announcement.engine) != own);
+        let mut all = Vec::from_iter(
+            peers.map(|(id, announcement)| (engine::version(&announcement.engine), *id)),
+        );
         if all.is_empty() {
             return Ok(());
         }
@@ -225,7 +231,9 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
     /// During a rollout, a command with a new function would succeed on the new members, and fail on the others.
     fn check_extensions<P>(&self, command: &Command<P>) -> Result<(), Error> {
         for used in self.engine.extensions_in(command) {
-            let lacks = |it: &Announcement| !it.engine.split(", ").any(|it| it == used);
+            let lacks = |announcement: &Announcement| {
+                !announcement.engine.split(", ").any(|engine| engine == used)
+            };
             if let Some((NodeId(node), _)) = self.peers(lacks).next() {
                 return refuse(format!(
                     "node {node} lacks the {used}: deploy it to all members before any write uses it"

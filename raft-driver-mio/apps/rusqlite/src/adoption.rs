@@ -101,14 +101,14 @@ fn copy_unchanged(file: &Path, copy: &Path) -> Result<(), Error> {
         }
         result => return result.map(drop),
     }
-    let parts = SUFFIXES.map(|it| files::with_suffix(&file, it));
+    let parts = SUFFIXES.map(|suffix| files::with_suffix(&file, suffix));
     let stamp = |part: &PathBuf| {
         part.metadata()
             .ok()
-            .map(|it| (it.len(), it.modified().ok()))
+            .map(|metadata| (metadata.len(), metadata.modified().ok()))
     };
     let before = parts.each_ref().map(stamp);
-    for (part, suffix) in parts.iter().zip(SUFFIXES).filter(|it| it.0.exists()) {
+    for (part, suffix) in parts.iter().zip(SUFFIXES).filter(|pair| pair.0.exists()) {
         io::copy(
             &mut File::open(part)?,
             &mut files::create(&files::with_suffix(copy, suffix))?,
@@ -145,7 +145,7 @@ fn check<P: Procedure>(db: &Connection) -> Result<(), Error> {
     let is_from_cluster = db.table_exists(None, "raft_versions")?;
     for table in schema::stored_tables(db)? {
         check_table(db, &table.name, is_from_cluster)
-            .map_err(|it| it.within(format_args!("the table {}", table.name)))?;
+            .map_err(|error| error.within(format_args!("the table {}", table.name)))?;
     }
     check_rowids(db)
 }
@@ -157,7 +157,7 @@ pub(crate) fn check_definitions<P: Procedure>(db: &Connection) -> Result<(), Err
     })?;
     migration::check_virtual_tables(db)?;
     check_schema(db, |sql| {
-        if ours.iter().any(|it| it == sql) {
+        if ours.iter().any(|own| own == sql) {
             Ok(())
         } else {
             empty.try_script(sql)
@@ -172,7 +172,7 @@ fn check_table(db: &Connection, table: &str, is_from_cluster: bool) -> Result<()
     let problem = || {
         let sql = format!("PRAGMA integrity_check({table})");
         let report = damage::unless_sql_fails(db.query_row(&sql, [], |row| row.get(0)));
-        damage::or_corruption(report).map(|it| it.filter(|it| it != "ok"))
+        damage::or_corruption(report).map(|report| report.filter(|report| report != "ok"))
     };
     let Some(reason) = problem()? else {
         return Ok(());
@@ -203,7 +203,7 @@ fn check_schema(
     for (kind, name, sql) in select::<(String, String, Option<String>)>(db, schema::OBJECTS, read)?
     {
         if let Err(error) =
-            sql.map_or_else(|| refuse("its definition is not UTF-8"), |it| create(&it))
+            sql.map_or_else(|| refuse("its definition is not UTF-8"), |sql| create(&sql))
         {
             return refuse(format!(
                 "the {kind} {name} cannot be replicated, so change or drop it: {}",

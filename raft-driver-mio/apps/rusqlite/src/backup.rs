@@ -49,7 +49,7 @@ fn fill<P: Procedure>(readers: &Readers<P>, partial: &NamedTempFile) -> Result<(
         );
         return Err(io::Error::other(reason).into());
     }
-    Ok(copy.close().map_err(|it| it.1)?)
+    Ok(copy.close().map_err(|failed| failed.1)?)
 }
 
 fn copy_pages(from: &Connection, to: &mut Connection, file: &File) -> Result<(), Error> {

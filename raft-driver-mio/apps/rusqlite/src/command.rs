@@ -94,7 +94,7 @@ impl<P> Command<P> {
         if self.calls_changes() {
             self.revision = CHANGES_REVISION;
         }
-        if matches!(&self.work, Work::Migrate(_, it) if text::find(it, &["temp", "temporary"]).is_some())
+        if matches!(&self.work, Work::Migrate(_, script) if text::find(script, &["temp", "temporary"]).is_some())
         {
             self.revision = TEMP_REVISION;
         }
@@ -118,7 +118,9 @@ impl<P> Command<P> {
 
     pub(crate) fn new(work: Work<P>) -> Self {
         let revision = match &work {
-            Work::Sql(all) if all.iter().any(|it| text::analyzes(&it.0)) => ANALYZE_REVISION,
+            Work::Sql(all) if all.iter().any(|statement| text::analyzes(&statement.0)) => {
+                ANALYZE_REVISION
+            }
             _ => FIRST_REVISION,
         };
         Command {
@@ -137,7 +139,7 @@ impl<P> Command<P> {
     /// Whether this holds for the text of any of its statements or its script.
     pub(crate) fn any_sql(&self, test: impl Fn(&str) -> bool) -> bool {
         match &self.work {
-            Work::Sql(all) => all.iter().any(|it| test(&it.0)),
+            Work::Sql(all) => all.iter().any(|statement| test(&statement.0)),
             Work::Migrate(_, script) => test(script),
             Work::Call(_) | Work::Announce { .. } => false,
         }

@@ -88,8 +88,8 @@ impl<P: Procedure> Db<P> {
             files::keep_temporary_files_in(&dir).map_err(in_dir)?;
         }
         // A member that has lost only its database imports another, so it does not need the file.
-        if let Some(file) = file.filter(|it| it.exists() || !settings.state_dir.exists()) {
-            adoption::adopt::<P>(file, &dir).map_err(|it| it.within(file.display()))?;
+        if let Some(file) = file.filter(|path| path.exists() || !settings.state_dir.exists()) {
+            adoption::adopt::<P>(file, &dir).map_err(|error| error.within(file.display()))?;
         }
         let database = Sqlite::open_locked(&dir, Some(lock)).map_err(in_dir)?;
         if settings.compare == CompareSchedule::Default {
@@ -102,7 +102,7 @@ impl<P: Procedure> Db<P> {
             facts: database.facts(),
             culprits: database.culprits(),
             member: replicate(settings, OnDisk::new(database))
-                .map_err(|it| Error::Start(it.into()))?,
+                .map_err(|error| Error::Start(error.into()))?,
         };
         let db = Db(Arc::new(shared), None);
         (db.0.readers).report_to(Box::new(db.member().condition_setter()));
@@ -245,7 +245,7 @@ impl<P: Procedure> Db<P> {
     ) -> Result<T, Error> {
         let guard = CancelOnDrop::default();
         let cancellation = Some(guard.0.clone());
-        self.on_thread(|it| it.take()?.read(cancellation, look))
+        self.on_thread(|readers| readers.take()?.read(cancellation, look))
             .await
     }
 
@@ -291,13 +291,15 @@ impl<P: Procedure> Db<P> {
         if member
             .latest()
             .log
-            .is_some_and(|it| it.differing.contains(&member.id()))
+            .is_some_and(|log| log.differing.contains(&member.id()))
         {
             let remedy = "take the backup from another member, unless this one has the state that you want to keep";
             tracing::warn!(event = "backup_differs", node = member.id().0, path = %file.display(), remedy);
         }
-        self.on_thread(move |it| backup::write(it, &file).map_err(|it| it.within(file.display())))
-            .await
+        self.on_thread(move |readers| {
+            backup::write(readers, &file).map_err(|error| error.within(file.display()))
+        })
+        .await
     }
 
     /// Describes the engine that each member has announced at its latest start: the version of SQLite, its compile options, and the
@@ -310,11 +312,11 @@ impl<P: Procedure> Db<P> {
     pub async fn engines_async(&self) -> Result<BTreeMap<NodeId, String>, Error> {
         let mut engines = self.read_async(engine::announced).await?;
         if let Some(log) = self.member().latest().log {
-            engines.retain(|id, _| log.members.iter().any(|it| it.id == *id));
+            engines.retain(|id, _| log.members.iter().any(|status| status.id == *id));
         }
         Ok(engines
             .into_iter()
-            .map(|(id, it)| (id, it.engine))
+            .map(|(id, announcement)| (id, announcement.engine))
             .collect())
     }
 

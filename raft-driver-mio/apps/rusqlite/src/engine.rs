@@ -59,10 +59,14 @@ impl Engine {
         let extensions = &extensions(&db)? - &built_in;
         let version: String = db.query_row("SELECT sqlite_version()", [], |row| row.get(0))?;
         let mut options: Vec<String> = select(&db, "PRAGMA compile_options", |row| row.get(0))?;
-        options.retain(|option| !HARMLESS_OPTIONS.split(' ').any(|it| option.starts_with(it)));
+        options.retain(|option| {
+            !HARMLESS_OPTIONS
+                .split(' ')
+                .any(|prefix| option.starts_with(prefix))
+        });
         let options = XxHash64::oneshot(0, options.join(" ").as_bytes()) as u32;
         let mut description = format!("SQLite {version}, options {options:08x}");
-        description.extend(extensions.iter().map(|it| format!(", {it}")));
+        description.extend(extensions.iter().map(|extension| format!(", {extension}")));
         Ok(Engine {
             is_outdated: numbers(&version)[..] < OLDEST_SAFE_VERSION[..],
             description,
@@ -72,7 +76,7 @@ impl Engine {
 
     /// The functions and collations of the application that a command names, as they appear in the description.
     pub(crate) fn extensions_in<P>(&self, command: &Command<P>) -> impl Iterator<Item = String> {
-        let is_used = |it: &&Extension| command.any_sql(|sql| it.is_used_by(sql));
+        let is_used = |extension: &&Extension| command.any_sql(|sql| extension.is_used_by(sql));
         self.extensions
             .iter()
             .filter(is_used)
@@ -87,7 +91,7 @@ pub(crate) fn version(description: &str) -> &str {
 }
 
 pub(crate) fn numbers(version: &str) -> Vec<u32> {
-    Vec::from_iter(version.split('.').map(|it| it.parse().unwrap_or(0)))
+    Vec::from_iter(version.split('.').map(|part| part.parse().unwrap_or(0)))
 }
 
 impl Extension {
@@ -128,7 +132,9 @@ pub(crate) fn announced(db: &Connection) -> Result<BTreeMap<NodeId, Announcement
 
 /// Applies an announcement, and returns whether it differs from an earlier one.
 pub(crate) fn record(db: &Connection, node: u64, engine: &str, revision: u32) -> Result<bool> {
-    let differs = announced(db)?.values().any(|it| it.engine != engine);
+    let differs = announced(db)?
+        .values()
+        .any(|announcement| announcement.engine != engine);
     db.execute(
         "REPLACE INTO raft_engines VALUES(?, ?, ?)",
         (node as i64, engine, revision),
@@ -174,18 +180,18 @@ fn watch<P: Procedure>(shared: &Weak<Shared<P>>) -> Option<()> {
             return None;
         }
         // This member's own announcement may be from before its restart.
-        let peers =
-            (status.log.iter().flat_map(|it| &it.members)).filter(|it| it.id != member.id());
-        let mut others = peers.filter_map(|it| facts.engines.get(&it.id));
-        let differ =
-            !status.conditions.contains(&Condition::Removed) && others.any(|it| it.engine != *own);
+        let peers = (status.log.iter().flat_map(|log| &log.members))
+            .filter(|status| status.id != member.id());
+        let mut others = peers.filter_map(|status| facts.engines.get(&status.id));
+        let differ = !status.conditions.contains(&Condition::Removed)
+            && others.any(|announcement| announcement.engine != *own);
         member.set_condition(Condition::SqliteEnginesDiffer, differ);
     }
 }
 
 /// While this waits for the cluster it holds no `Db`, so dropping the last one still stops the member.
 fn announce_and_compare<P: Procedure>(shared: &Weak<Shared<P>>) -> Option<()> {
-    let db = || shared.upgrade().map(|it| Db(it, None));
+    let db = || shared.upgrade().map(|shared| Db(shared, None));
     let own = db()?.0.engine.description.clone();
     let command = Command::new(Work::Announce {
         node: db()?.member().id().0,

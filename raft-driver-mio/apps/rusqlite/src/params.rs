@@ -28,15 +28,15 @@ impl From<ValueRef<'_>> for Value {
     fn from(value: ValueRef<'_>) -> Value {
         match value {
             ValueRef::Null => Value::Null,
-            ValueRef::Integer(it) => Value::Integer(it),
+            ValueRef::Integer(number) => Value::Integer(number),
             // As in SQLite.
-            ValueRef::Real(it) if it.is_nan() => Value::Null,
-            ValueRef::Real(it) => Value::Real(it),
-            ValueRef::Text(it) => match str::from_utf8(it) {
+            ValueRef::Real(number) if number.is_nan() => Value::Null,
+            ValueRef::Real(number) => Value::Real(number),
+            ValueRef::Text(bytes) => match str::from_utf8(bytes) {
                 Ok(text) => Value::Text(text.into()),
-                Err(_) => Value::RawText(it.into()),
+                Err(_) => Value::RawText(bytes.into()),
             },
-            ValueRef::Blob(it) => Value::Blob(it.into()),
+            ValueRef::Blob(bytes) => Value::Blob(bytes.into()),
         }
     }
 }
@@ -45,11 +45,11 @@ impl ToSql for Value {
     fn to_sql(&self, target: Assign) -> Result<()> {
         let value = match self {
             Value::Null => ValueRef::Null,
-            Value::Integer(it) => ValueRef::Integer(*it),
-            Value::Real(it) => ValueRef::Real(*it),
-            Value::Text(it) => ValueRef::Text(it.as_bytes()),
-            Value::RawText(it) => ValueRef::Text(it),
-            Value::Blob(it) => ValueRef::Blob(it),
+            Value::Integer(number) => ValueRef::Integer(*number),
+            Value::Real(number) => ValueRef::Real(*number),
+            Value::Text(text) => ValueRef::Text(text.as_bytes()),
+            Value::RawText(bytes) => ValueRef::Text(bytes),
+            Value::Blob(bytes) => ValueRef::Blob(bytes),
         };
         value.to_sql(target)
     }
@@ -123,7 +123,7 @@ pub trait Params {
 }
 
 fn list(values: &[impl ToSql]) -> Result<Values> {
-    copy(values.iter().map(|it| it as _)).map(Values::List)
+    copy(values.iter().map(|value| value as _)).map(Values::List)
 }
 
 /// There is only one implementation for an empty array, so that `[]` needs no type.
@@ -153,8 +153,8 @@ impl<T: ToSql> Params for Vec<T> {
 
 impl<T: ToSql> Params for &[(&str, T)] {
     fn values(self) -> Result<Values> {
-        let values = copy(self.iter().map(|it| &it.1 as _))?;
-        let names = self.iter().map(|it| it.0.to_owned());
+        let values = copy(self.iter().map(|pair| &pair.1 as _))?;
+        let names = self.iter().map(|pair| pair.0.to_owned());
         Ok(Values::Named(names.zip(values).collect()))
     }
 }

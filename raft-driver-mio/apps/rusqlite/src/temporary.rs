@@ -66,7 +66,7 @@ impl<P: Procedure> Db<P> {
         let member = Handle::clone(db.member());
         let db = Db(db.0, Some(Arc::new(Cleanup { member, _dir: dir })));
         // A cluster begins at version 1. The first write raises it, unless a busy machine causes an election just then.
-        let version = || db.member().latest().log.map_or(1, |it| it.active_version);
+        let version = || db.member().latest().log.map_or(1, |log| log.active_version);
         while P::VERSION > version().max(1) {
             db.execute("SELECT 1", ())?;
         }

@@ -20,7 +20,10 @@ fn schema() -> String {
 
 fn plan(member: &mut Member) -> String {
     member.commit();
-    (member.db.read(|it| it.query_row(PLAN, [], show))).unwrap()
+    (member
+        .db
+        .read(|connection| connection.query_row(PLAN, [], show)))
+    .unwrap()
 }
 
 #[test]

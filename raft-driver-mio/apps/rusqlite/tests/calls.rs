@@ -33,12 +33,12 @@ fn parameters_and_rows_keep_their_values() -> Result<(), Error> {
     ] {
         let outcome = db.execute("INSERT INTO t(v) VALUES(?) RETURNING id, v", [&value])?;
         assert_eq!(
-            (outcome.changes(), outcome.row(|it| it.get("v"))?),
+            (outcome.changes(), outcome.row(|row| row.get("v"))?),
             (1, value.clone())
         );
-        let id: i64 = outcome.row(|it| it.get(0))?;
+        let id: i64 = outcome.row(|row| row.get(0))?;
         assert_eq!(
-            db.query("SELECT v FROM t WHERE id = ?", [id], |it| it
+            db.query("SELECT v FROM t WHERE id = ?", [id], |row| row
                 .get::<_, Value>(0))?,
             [value]
         );
@@ -53,7 +53,7 @@ fn parameters_and_rows_keep_their_values() -> Result<(), Error> {
         Statement::new("SELECT :a, :b", &[(":b", &2), (":a", &1)])?,
     ])?;
     assert_eq!(
-        Vec::from_iter(outcomes.iter().flat_map(|it| it.row(show))),
+        Vec::from_iter(outcomes.iter().flat_map(|outcome| outcome.row(show))),
         ["1|2"; 7]
     );
     assert_eq!(
@@ -88,7 +88,11 @@ fn errors_say_whether_a_write_has_run() {
     let insert = Statement::new("INSERT INTO t(v) VALUES(1)", ()).unwrap();
     let error = db.transaction([insert.clone(), insert]).unwrap_err();
     assert_eq!(error.code(), Some(ffi::SQLITE_CONSTRAINT_UNIQUE));
-    assert_eq!(db.read(|it| rows(it, "SELECT * FROM t")).unwrap(), "");
+    assert_eq!(
+        db.read(|connection| rows(connection, "SELECT * FROM t"))
+            .unwrap(),
+        ""
+    );
     let large = db.execute("INSERT INTO t(v) VALUES(?)", [vec![0u8; 6 << 20]]);
     assert!(matches!(
         large,
@@ -99,7 +103,7 @@ fn errors_say_whether_a_write_has_run() {
     let leader = db.member().latest().leader;
     let position = all
         .iter()
-        .position(|it| Some(it.member().id()) != leader)
+        .position(|db| Some(db.member().id()) != leader)
         .unwrap();
     let (follower, other) = (&all[position], &all[(position + 1) % 3]);
     follower.execute("SELECT 1", ()).unwrap();
@@ -110,8 +114,8 @@ fn errors_say_whether_a_write_has_run() {
         });
         crate::cluster::until(|| {
             other
-                .read(|it| rows(it, "SELECT v FROM t"))
-                .is_ok_and(|it| it == "2")
+                .read(|connection| rows(connection, "SELECT v FROM t"))
+                .is_ok_and(|value| value == "2")
         });
         follower.member().abort();
     });
@@ -139,10 +143,10 @@ fn a_query_blocks_neither_its_executor_nor_a_write() {
     let cluster = Cluster::new();
     let db = alone(&cluster);
     let ((begin, has_begun), (finish, may_finish)) = (mpsc::channel(), mpsc::channel());
-    let query = db.read_async(move |it| {
+    let query = db.read_async(move |connection| {
         begin.send(()).unwrap();
         may_finish.recv().unwrap();
-        rows(it, "SELECT count(*) FROM t")
+        rows(connection, "SELECT count(*) FROM t")
     });
     let write = async {
         blocking::unblock(move || has_begun.recv()).await.unwrap();
@@ -152,7 +156,7 @@ fn a_query_blocks_neither_its_executor_nor_a_write() {
         db.transaction_async([Statement::new("SELECT ?", [1])?])
             .await?;
         finish.send(()).unwrap();
-        db.query_async("SELECT v FROM t", (), |it| it.get::<_, String>(0))
+        db.query_async("SELECT v FROM t", (), |row| row.get::<_, String>(0))
             .await
     };
     let (old, new) = block_on(sendable(zip(query, write)));
@@ -178,7 +182,7 @@ fn migrations_run_once_through_a_rollout_and_a_rollback() {
     let mut all = Vec::from(thread::scope(|scope| {
         NODES
             .map(|id| scope.spawn(move || start(id, OLD)))
-            .map(|it| it.join().unwrap())
+            .map(|thread| thread.join().unwrap())
     }));
     for (step, (id, scripts)) in [(1, NEW), (2, NEW), (3, NEW), (1, OLD)]
         .into_iter()
@@ -191,7 +195,7 @@ fn migrations_run_once_through_a_rollout_and_a_rollback() {
             .unwrap();
         for db in &all {
             assert_eq!(
-                db.read(|it| rows(it, "SELECT count(w), max(v) FROM t"))
+                db.read(|connection| rows(connection, "SELECT count(w), max(v) FROM t"))
                     .unwrap(),
                 format!("1|{step}")
             );

@@ -19,7 +19,7 @@ fn member() -> Member {
 }
 
 fn list(all: &[&str]) -> Vec<Statement> {
-    Vec::from_iter(all.iter().map(|it| Statement::new(it, ()).unwrap()))
+    Vec::from_iter(all.iter().map(|sql| Statement::new(sql, ()).unwrap()))
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn a_query_and_the_first_statement_of_a_call_have_no_counters() {
         "SELECT total_changes()",
         "SELECT * FROM latest",
     ] {
-        assert_refused(db.read(|it| rows(it, sql)), "RETURNING");
+        assert_refused(db.read(|connection| rows(connection, sql)), "RETURNING");
     }
     for sql in [
         "SELECT [changes]/**/()",
@@ -49,7 +49,7 @@ fn a_query_and_the_first_statement_of_a_call_have_no_counters() {
         db.execute(sql, ()).unwrap();
     }
     assert_eq!(
-        db.read(|it| rows(it, "SELECT count(after) FROM changes"))
+        db.read(|connection| rows(connection, "SELECT count(after) FROM changes"))
             .unwrap(),
         "1"
     );
@@ -116,7 +116,7 @@ fn changes_works_wherever_it_is_right() {
 #[test]
 fn only_a_list_that_can_meet_the_wrong_count_has_revision_3() {
     let db = Db::<App>::temporary_with_procedures().unwrap();
-    let revision = || db.read(|it| rows(it, REVISION)).unwrap();
+    let revision = || db.read(|connection| rows(connection, REVISION)).unwrap();
     db.migrate(&[PLAIN]).unwrap();
     db.transaction(list(&[INDEXED, COUNT])).unwrap();
     db.migrate(&[PLAIN, SEARCH]).unwrap();
@@ -147,5 +147,5 @@ fn last_insert_rowid_is_refused_after_a_search_index_has_set_it() {
     );
     db.execute("DELETE FROM t", ()).unwrap();
     let outcomes = db.transaction(list(&right)).unwrap();
-    assert_eq!(outcomes[3].row(|it| it.get(0)), Ok(77));
+    assert_eq!(outcomes[3].row(|row| row.get(0)), Ok(77));
 }

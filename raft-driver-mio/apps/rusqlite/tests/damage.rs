@@ -59,9 +59,12 @@ fn open(mut settings: Settings) -> Db {
 fn whatever_meets_damage_raises_a_condition_and_stops_nothing() {
     type Meets = fn(&Db, &Path) -> bool;
     let ways: [(&str, Meets); 6] = [
-        ("t", |db, _| db.read(|it| rows(it, SCAN)).is_err()),
         ("t", |db, _| {
-            db.peek(|it| Ok(rows(it, SCAN).is_err())).unwrap()
+            db.read(|connection| rows(connection, SCAN)).is_err()
+        }),
+        ("t", |db, _| {
+            db.peek(|connection| Ok(rows(connection, SCAN).is_err()))
+                .unwrap()
         }),
         ("i", |db, _| {
             db.member().compare().unwrap().members[0]
@@ -96,7 +99,7 @@ fn a_cached_page_hides_no_damage_from_a_backup() {
     db.migrate(&[&schema()]).unwrap();
     until(|| !db.engines().unwrap().is_empty());
     let offset = leaf(&file, "t");
-    db.read(|it| rows(it, SCAN)).unwrap();
+    db.read(|connection| rows(connection, SCAN)).unwrap();
     zero_at(&file, offset);
     db.backup(cluster.path("backup")).unwrap_err();
 }
@@ -114,7 +117,7 @@ fn the_condition_survives_a_restart_and_ends_with_the_damage() {
     let (offset, intact) = (leaf(&file, "t"), close(db));
     zero(&file, "t");
     let db = open(cluster.alone("db"));
-    db.read(|it| rows(it, SCAN)).unwrap_err();
+    db.read(|connection| rows(connection, SCAN)).unwrap_err();
     until(|| has(&db, DatabaseDamaged));
     close(db);
     let db = open(cluster.alone("db"));
@@ -139,16 +142,18 @@ fn a_damaged_export_is_rejected_and_replaces_nothing() {
     let mut all = Vec::from_iter(
         (0..export.len())
             .step_by(4096)
-            .map(|it| changed(it, &[0; 4096])),
+            .map(|offset| changed(offset, &[0; 4096])),
     );
     all.push(export[..export.len() - 4096].to_vec());
     // The page is well-formed, but the header of a record claims a longer blob.
-    let header = export.windows(4).position(|it| it == [4, 2, 0x81, 0x54]);
+    let header = export
+        .windows(4)
+        .position(|window| window == [4, 2, 0x81, 0x54]);
     all.push(changed(header.unwrap() + 2, &[0x85]));
     // The same in the index, for the key 777 in the row 777.
     let entry = export
         .windows(7)
-        .rposition(|it| it == [3, 2, 2, 3, 9, 3, 9]);
+        .rposition(|window| window == [3, 2, 2, 3, 9, 3, 9]);
     all.push(changed(entry.unwrap() + 1, &[0x7e]));
     for (case, damaged) in all.iter().enumerate() {
         let error = receiver
@@ -158,8 +163,8 @@ fn a_damaged_export_is_rejected_and_replaces_nothing() {
         assert!(
             error
                 .as_ref()
-                .and_then(|it| it.get_ref())
-                .is_some_and(|it| it.is::<DamagedExport>()),
+                .and_then(|error| error.get_ref())
+                .is_some_and(|inner| inner.is::<DamagedExport>()),
             "{case}: {error:?}"
         );
     }
@@ -219,11 +224,14 @@ fn a_mismatched_index_and_a_violated_constraint_block_nothing() {
     let cluster = Cluster::new();
     let db = open(cluster.alone("old"));
     db.migrate(&[MISMATCH]).unwrap();
-    db.read(|it| rows(it, THROUGH_MISMATCH)).unwrap_err();
+    db.read(|connection| rows(connection, THROUGH_MISMATCH))
+        .unwrap_err();
     db.backup(cluster.path("backup")).unwrap();
     let restored = Db::open_from(cluster.alone("new"), cluster.path("backup")).unwrap();
     assert_eq!(
-        restored.read(|it| rows(it, "SELECT a FROM n")).unwrap(),
+        restored
+            .read(|connection| rows(connection, "SELECT a FROM n"))
+            .unwrap(),
         "[1]"
     );
     assert!(!has(&db, DatabaseDamaged));
@@ -237,11 +245,12 @@ fn a_member_heals_from_an_intact_one_and_then_the_damaged_leader_does_in_ci() {
     let mut all = NODES.map(|id| open(cluster.settings(id)));
     all[0].migrate(&[&schema()]).unwrap();
     until(|| {
-        all.iter()
-            .all(|it| it.read(|it| rows(it, SCAN)).is_ok() && it.member().compact().is_ok())
+        all.iter().all(|db| {
+            db.read(|connection| rows(connection, SCAN)).is_ok() && db.member().compact().is_ok()
+        })
     });
     until(|| {
-        all.sort_by_cached_key(|it| it.member().active().is_some());
+        all.sort_by_cached_key(|db| db.member().active().is_some());
         all[2].member().active().is_some()
     });
     let [wiped, intact, leader] = all;
@@ -252,16 +261,26 @@ fn a_member_heals_from_an_intact_one_and_then_the_damaged_leader_does_in_ci() {
         until(|| fs::remove_dir_all(&lost).is_ok());
         let db = open(cluster.settings(id));
         until(|| db.member().latest().is_ready() && db.peek(|_| Ok(())).is_ok());
-        assert_eq!(db.read(|it| rows(it, SCAN)).unwrap(), "100000");
+        assert_eq!(
+            db.read(|connection| rows(connection, SCAN)).unwrap(),
+            "100000"
+        );
         db
     };
-    let file = leader.peek(|it| Ok(it.path().unwrap().to_owned())).unwrap();
+    let file = leader
+        .peek(|connection| Ok(connection.path().unwrap().to_owned()))
+        .unwrap();
     zero(file.as_ref(), "t");
     let _healed = replace(wiped, "");
     // A busy machine may have changed the leader before that export.
     leader.backup(cluster.path("backup")).unwrap_err();
     until(|| has(&leader, DatabaseDamaged) && leader.member().active().is_none());
-    let is_refused = |it| matches!(it, Err(raft_rusqlite::Error::NotRun(Refusal::WrongState)));
+    let is_refused = |result| {
+        matches!(
+            result,
+            Err(raft_rusqlite::Error::NotRun(Refusal::WrongState))
+        )
+    };
     until(|| is_refused(leader.read(|_| Ok(()))));
     assert!(is_refused(leader.execute("DELETE FROM t", ()).map(drop)));
     assert!(!leader.member().latest().is_ready() && leader.peek(|_| Ok(())).is_ok());
@@ -275,7 +294,7 @@ fn a_member_heals_from_an_intact_one_and_then_the_damaged_leader_does_in_ci() {
     );
     assert_eq!(
         repaired
-            .read(|it| rows(it, "SELECT count(*) FROM t"))
+            .read(|connection| rows(connection, "SELECT count(*) FROM t"))
             .unwrap(),
         "0"
     );
@@ -294,7 +313,10 @@ const COVERED: &str = "CREATE TABLE pairs(a, b, PRIMARY KEY(a, b)) WITHOUT ROWID
 fn edit(file: &Path, name: &str, old: &[u8], new: &[u8]) {
     let (offset, mut bytes) = (leaf(file, name), fs::read(file).unwrap());
     let page = &mut bytes[offset..][..4096];
-    let at = page.windows(old.len()).position(|it| it == old).unwrap();
+    let at = page
+        .windows(old.len())
+        .position(|window| window == old)
+        .unwrap();
     page[at..][..new.len()].copy_from_slice(new);
     fs::write(file, bytes).unwrap();
 }
@@ -356,12 +378,12 @@ fn only_a_check_that_began_after_a_finding_clears_it() {
     let earlier = db.pin_fingerprint().unwrap().unwrap();
     db.fingerprint().unwrap_err();
     let root = "SELECT rootpage - 1 FROM sqlite_schema WHERE name = 't'";
-    let root = db.read(|it| rows(it, root)).unwrap();
+    let root = db.read(|connection| rows(connection, root)).unwrap();
     // This is the header of an empty leaf.
     fs::write(&page, [13, 0, 0, 0, 0, 16, 0, 0]).unwrap();
     let mut dd = process::Command::new("dd");
     dd.args(["bs=4096", "conv=notrunc", &format!("seek={root}")]);
-    dd.args([("if", page), ("of", file)].map(|(name, it)| format!("{name}={}", it.display())));
+    dd.args([("if", page), ("of", file)].map(|(name, path)| format!("{name}={}", path.display())));
     assert!(dd.output().unwrap().status.success());
     earlier().unwrap();
     drop(db);
@@ -394,6 +416,6 @@ fn a_deletion_from_a_table_without_rowid_damages_nothing() {
     db.migrate(&[&schema]).unwrap();
     db.execute("DELETE FROM w WHERE k = 2", ()).unwrap();
     db.backup(cluster.path("backup")).unwrap();
-    let all = db.read(|it| rows(it, "SELECT count(*), sum(k) FROM w"));
+    let all = db.read(|connection| rows(connection, "SELECT count(*), sum(k) FROM w"));
     assert_eq!(all.unwrap(), "1455|396758");
 }

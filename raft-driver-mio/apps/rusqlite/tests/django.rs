@@ -36,9 +36,11 @@ fn contents(db: &Connection) -> rusqlite::Result<Vec<String>> {
         db,
         &format!("SELECT name {objects} AND type = 'table' ORDER BY name"),
     )?;
-    let queries = tables.split(' ').map(|it| format!("SELECT * FROM {it}"));
+    let queries = tables
+        .split(' ')
+        .map(|table| format!("SELECT * FROM {table}"));
     let schema = format!("SELECT name, sql {objects} ORDER BY name");
-    queries.chain([schema]).map(|it| rows(db, &it)).collect()
+    queries.chain([schema]).map(|sql| rows(db, &sql)).collect()
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn sync_makes_the_write_ahead_log_durable() {
     if !strace()
         .arg("true")
         .output()
-        .is_ok_and(|it| it.status.success())
+        .is_ok_and(|output| output.status.success())
     {
         return testkit::skip::skip("strace");
     }
@@ -47,9 +47,9 @@ fn sync_makes_the_write_ahead_log_durable() {
     let trace = String::from_utf8_lossy(&output.stderr);
     let is_synced = trace
         .lines()
-        .skip_while(|it| !it.contains("sync begins"))
-        .take_while(|it| !it.contains("sync has returned"))
-        .any(|it| it.contains("sync(") && it.contains(".sqlite-wal>"));
+        .skip_while(|line| !line.contains("sync begins"))
+        .take_while(|line| !line.contains("sync has returned"))
+        .any(|line| line.contains("sync(") && line.contains(".sqlite-wal>"));
     assert!(output.status.success() && is_synced, "{trace}");
 }
 
@@ -68,7 +68,7 @@ fn rows_commit_only_together_with_their_progress() {
 fn a_backup_of_a_lagging_member_has_every_acknowledged_write() {
     let cluster = Cluster::new();
     let members = NODES.map(|id| Db::open(cluster.settings(id)).unwrap());
-    members.iter().for_each(|it| it.migrate(&[SCHEMA]).unwrap());
+    members.iter().for_each(|db| db.migrate(&[SCHEMA]).unwrap());
     let [writer, _, lagging] = &members;
     lagging.member().isolate(true).unwrap();
     // The member handles requests in order, so it is cut off when this returns.

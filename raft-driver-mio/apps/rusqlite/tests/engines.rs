@@ -31,10 +31,10 @@ impl Procedure for New {
     fn connect(db: &Connection) -> rusqlite::Result<()> {
         let flags = FunctionFlags::SQLITE_DETERMINISTIC;
         db.create_scalar_function("sqlite_version", 0, flags, |_| Ok(VERSION.get()))?;
-        db.create_scalar_function("quote", 1, flags, |it| {
-            Ok(format!("{:.17}", it.get::<f64>(0)?))
+        db.create_scalar_function("quote", 1, flags, |context| {
+            Ok(format!("{:.17}", context.get::<f64>(0)?))
         })?;
-        db.create_scalar_function("slug", 1, flags, |it| it.get::<String>(0))?;
+        db.create_scalar_function("slug", 1, flags, |context| context.get::<String>(0))?;
         db.create_collation("backwards", |a, b| b.cmp(a))
     }
 }
@@ -60,7 +60,8 @@ fn start_new(cluster: &Cluster, id: u64) -> Db<New> {
     let db = Db::with_procedures(settings(cluster, id), None).unwrap();
     // A member that has been outvoted meanwhile refuses `engines`.
     let sql = "SELECT count(*) FROM raft_engines WHERE node = ? AND engine LIKE 'SQLite 3.99.0%'";
-    let is_announced = |it: &Connection| it.query_row(sql, [id as i64], |row| row.get(0));
+    let is_announced =
+        |connection: &Connection| connection.query_row(sql, [id as i64], |row| row.get(0));
     until(|| db.peek(is_announced).unwrap_or(false));
     db
 }
@@ -93,7 +94,7 @@ fn engines_differ_until_the_other_member_goes_back_or_is_removed() {
     let cluster = Cluster::new();
     let [first, second, third] = start_old(&cluster);
     let both =
-        |holds| until(|| [&first, &second].map(|it| has(it, SqliteEnginesDiffer)) == [holds; 2]);
+        |holds| until(|| [&first, &second].map(|db| has(db, SqliteEnginesDiffer)) == [holds; 2]);
     stop(third);
     let third = start_new(&cluster, 3);
     both(true);
@@ -178,7 +179,9 @@ fn writes_beside_an_rtree_wait_until_all_members_have_one_version() {
     );
     third.migrate(&SCRIPTS).unwrap();
     assert_eq!(
-        third.read(|it| rows(it, "SELECT count(*) FROM t")).unwrap(),
+        third
+            .read(|connection| rows(connection, "SELECT count(*) FROM t"))
+            .unwrap(),
         "1"
     );
 
@@ -226,7 +229,7 @@ fn the_procedure_for_an_upgrade_keeps_the_members_equal() {
     );
     let check = || {
         new[0]
-            .read(|it| rows(it, "PRAGMA integrity_check"))
+            .read(|connection| rows(connection, "PRAGMA integrity_check"))
             .unwrap()
     };
     assert_ne!(check(), "ok");
@@ -239,6 +242,9 @@ fn the_procedure_for_an_upgrade_keeps_the_members_equal() {
     until(|| {
         let comparison = new[2].member().compare().unwrap();
         assert_eq!(comparison.differing(), []);
-        comparison.members.iter().all(|it| it.fingerprint.is_some())
+        comparison
+            .members
+            .iter()
+            .all(|member| member.fingerprint.is_some())
     });
 }

@@ -11,9 +11,11 @@ use crate::member::{App, Member, assert_refused, rows, series};
 use crate::random_sql::Dice;
 
 fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let files = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
+    let files = fs::read_dir(dir)
+        .unwrap()
+        .map(|result| result.unwrap().path());
     files
-        .filter_map(|it| Some((it.clone(), fs::read(it).ok()?)))
+        .filter_map(|path| Some((path.clone(), fs::read(path).ok()?)))
         .collect()
 }
 
@@ -44,9 +46,9 @@ fn an_existing_file_and_then_a_backup_start_a_cluster() {
     );
     let before = contents(&cluster.path(""));
     let found = |db: &Db| {
-        db.read(|it| {
+        db.read(|connection| {
             rows(
-                it,
+                connection,
                 "SELECT search.rowid, body, user_version FROM search('fox'), pragma_user_version",
             )
         })
@@ -63,7 +65,11 @@ fn an_existing_file_and_then_a_backup_start_a_cluster() {
 
     write(&file, "DROP TABLE search");
     let db = start("old", &file);
-    assert_eq!(db.read(|it| rows(it, "PRAGMA auto_vacuum")).unwrap(), "2");
+    assert_eq!(
+        db.read(|connection| rows(connection, "PRAGMA auto_vacuum"))
+            .unwrap(),
+        "2"
+    );
     db.backup(&backup).unwrap();
     assert!(
         db.backup(&backup)
@@ -118,7 +124,8 @@ fn a_backup_of_the_member_starts_a_cluster_unless_it_is_damaged() {
     new.migrate(MIGRATIONS).unwrap();
     new.execute("INSERT INTO t VALUES('new')", ()).unwrap();
     assert_eq!(
-        new.read(|it| rows(it, "SELECT length(v) FROM t")).unwrap(),
+        new.read(|connection| rows(connection, "SELECT length(v) FROM t"))
+            .unwrap(),
         "200000 3"
     );
 }
@@ -147,7 +154,8 @@ fn a_truncated_file_is_refused_with_a_remedy() {
     fs::write(&file, intact).unwrap();
     let db = Db::open_from(cluster.alone("db"), &file).unwrap();
     assert_eq!(
-        db.read(|it| rows(it, "SELECT * FROM t")).unwrap(),
+        db.read(|connection| rows(connection, "SELECT * FROM t"))
+            .unwrap(),
         "the last bytes"
     );
 }
@@ -162,7 +170,11 @@ fn a_start_that_has_failed_leaves_no_outdated_copy() {
     Db::open_from(wrong, &file).unwrap_err();
     write(&file, "INSERT INTO t VALUES(1)");
     let db = Db::open_from(cluster.alone("db"), &file).unwrap();
-    assert_eq!(db.read(|it| rows(it, "SELECT * FROM t")).unwrap(), "1");
+    assert_eq!(
+        db.read(|connection| rows(connection, "SELECT * FROM t"))
+            .unwrap(),
+        "1"
+    );
 }
 
 #[test]
@@ -239,7 +251,7 @@ fn a_start_and_an_import_delete_only_their_own_files() {
     }
     member = member.restart();
     member.import_own_export();
-    assert!(foreign.iter().all(|it| dir.join(it).exists()));
+    assert!(foreign.iter().all(|name| dir.join(name).exists()));
     assert!(!dir.join("5.import").exists() && !dir.join("0.sqlite").exists());
     drop(member.db);
     for name in ["20200202.sqlite", "2.sqlite"] {

@@ -27,7 +27,9 @@ impl Procedure for Shop {
 
     fn run(&self, db: &Connection, _: &At) -> Result<i64, Error> {
         let Shop::Order { item } = self;
-        let n: i64 = db.query_row("SELECT n FROM stock WHERE item = ?", [item], |it| it.get(0))?;
+        let n: i64 = db.query_row("SELECT n FROM stock WHERE item = ?", [item], |row| {
+            row.get(0)
+        })?;
         if n == 0 {
             return Err(Error::Rejected("sold out".into()));
         }
@@ -60,7 +62,7 @@ fn the_calls_work() -> Result<(), Error> {
 
     let order = |item: &str| db.call(Shop::Order { item: item.into() });
     assert_eq!(order("tea")?, 2);
-    assert!(matches!(order("tea"), Err(Error::Rejected(it)) if it == "sold out"));
+    assert!(matches!(order("tea"), Err(Error::Rejected(message)) if message == "sold out"));
     assert!(matches!(
         order("rum"),
         Err(Error::Sql(rusqlite::Error::QueryReturnedNoRows))
@@ -150,7 +152,7 @@ fn members_share_a_key_and_follow_the_rows_of_each_other() -> Result<(), Error> 
     assert_eq!(cookie_key(&second)?, cookie_key(&third)?[..64]);
 
     let ((sender, items), db) = (mpsc::channel(), third.clone());
-    let follower = thread::spawn(move || follow(&db, &mut 0, |it| sender.send(it).unwrap()));
+    let follower = thread::spawn(move || follow(&db, &mut 0, |row| sender.send(row).unwrap()));
     for (db, item, count) in [
         (&first, "tea", 1),
         (&second, "rum", 250),
@@ -199,7 +201,11 @@ fn the_stock_is_never_negative_in_ci() {
             _ => Command::call(Shop::Order { item }),
         }
     };
-    let is_negative = |it: &Connection| it.prepare("SELECT 1 FROM stock WHERE n < 0")?.exists([]);
+    let is_negative = |connection: &Connection| {
+        connection
+            .prepare("SELECT 1 FROM stock WHERE n < 0")?
+            .exists([])
+    };
     Check::database(open, generate)
         .invariant("no negative stock", |db| !db.read(is_negative).unwrap())
         .seeds(0..1)
@@ -218,7 +224,7 @@ fn the_documents_show_this_code() {
     let code = code.replace("_in_ci()", "()");
     let section = |text: &'static str, title| {
         text.split("\n## ")
-            .find(|it| it.starts_with(title))
+            .find(|section| section.starts_with(title))
             .unwrap()
     };
     for text in [
@@ -226,7 +232,7 @@ fn the_documents_show_this_code() {
         section(include_str!("../../../../README.md"), "Replicate SQLite"),
         include_str!("../README.md"),
     ] {
-        let blocks = Vec::from_iter(text.split("```").filter(|it| it.starts_with("rust")));
+        let blocks = Vec::from_iter(text.split("```").filter(|block| block.starts_with("rust")));
         assert!(!blocks.is_empty());
         for block in blocks {
             assert!(

@@ -44,16 +44,16 @@ impl Procedure for App {
             App::Run(all) => {
                 let rows = all
                     .iter()
-                    .map(|it| rows(db, it))
+                    .map(|sql| rows(db, sql))
                     .collect::<Result<Vec<_>, _>>()?;
                 format!("{rows:?} {}", db.last_insert_rowid())
             }
             App::Careless(all) => format!(
                 "{:?}",
-                Vec::from_iter(all.iter().map(|it| rows(db, it).is_ok()))
+                Vec::from_iter(all.iter().map(|sql| rows(db, sql).is_ok()))
             ),
             App::Version => at.version.to_string(),
-            App::Wrap(sql) => rows(db, sql).map_err(|it| io::Error::other(it.to_string()))?,
+            App::Wrap(sql) => rows(db, sql).map_err(|error| io::Error::other(error.to_string()))?,
             App::Log(sql, code) => {
                 let log = || set_errno(Errno(*code));
                 log();
@@ -96,11 +96,11 @@ impl Procedure for App {
 
     fn connect(db: &Connection) -> rusqlite::Result<()> {
         db.create_collation("backwards", |a, b| b.cmp(a))?;
-        db.create_scalar_function("leave_errno", 1, FunctionFlags::SQLITE_UTF8, |it| {
-            it.get(0).inspect(|code| set_errno(Errno(*code)))
+        db.create_scalar_function("leave_errno", 1, FunctionFlags::SQLITE_UTF8, |context| {
+            context.get(0).inspect(|code| set_errno(Errno(*code)))
         })?;
-        db.create_scalar_function("twice", 1, FunctionFlags::SQLITE_DETERMINISTIC, |it| {
-            it.get::<i64>(0).map(|it| it.wrapping_mul(2))
+        db.create_scalar_function("twice", 1, FunctionFlags::SQLITE_DETERMINISTIC, |context| {
+            context.get::<i64>(0).map(|number| number.wrapping_mul(2))
         })
     }
 }
@@ -108,10 +108,10 @@ impl Procedure for App {
 pub(crate) fn show(row: &Row) -> rusqlite::Result<String> {
     let value = |column| match row.get_ref_unwrap(column) {
         ValueRef::Null => "NULL".into(),
-        ValueRef::Integer(it) => it.to_string(),
-        ValueRef::Real(it) => format!("{it:?}"),
-        ValueRef::Text(it) => it.escape_ascii().to_string(),
-        ValueRef::Blob(it) => format!("{it:x?}"),
+        ValueRef::Integer(number) => number.to_string(),
+        ValueRef::Real(number) => format!("{number:?}"),
+        ValueRef::Text(bytes) => bytes.escape_ascii().to_string(),
+        ValueRef::Blob(bytes) => format!("{bytes:x?}"),
     };
     Ok(Vec::from_iter((0..row.as_ref().column_count()).map(value)).join("|"))
 }
@@ -124,7 +124,7 @@ pub(crate) fn rows(db: &Connection, sql: &str) -> rusqlite::Result<String> {
 pub(crate) fn statements(all: &[impl AsRef<str>]) -> Command<App> {
     Command::transaction(
         all.iter()
-            .map(|it| Statement::new(it.as_ref(), ()).unwrap()),
+            .map(|sql| Statement::new(sql.as_ref(), ()).unwrap()),
     )
 }
 
@@ -135,7 +135,7 @@ pub(crate) fn with_revision(revision: u32, command: Command<App>) -> Command<App
 }
 
 pub(crate) fn owned(all: &[&str]) -> Vec<String> {
-    all.iter().map(|it| it.to_string()).collect()
+    all.iter().map(|sql| sql.to_string()).collect()
 }
 
 /// A table `s` with the numbers from 1 in its column `i`.
@@ -168,10 +168,13 @@ impl Member {
         let result = self.db.apply(command.clone(), at);
         Ok(
             match result.unwrap_or_else(|error| panic!("{command:?} stops the member: {error}"))? {
-                Output::Sql(all) => Vec::from_iter(
-                    all.iter()
-                        .map(|it| format!("{}:{}", it.changes(), it.rows(show).unwrap().join(" "))),
-                )
+                Output::Sql(all) => Vec::from_iter(all.iter().map(|outcome| {
+                    format!(
+                        "{}:{}",
+                        outcome.changes(),
+                        outcome.rows(show).unwrap().join(" ")
+                    )
+                }))
                 .join(";"),
                 Output::Call(output) => output,
                 Output::Migrated | Output::Announced(_) => String::new(),
@@ -226,7 +229,7 @@ impl Member {
 #[track_caller]
 pub(crate) fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, reason: &str) {
     assert!(
-        matches!(&result, Err(Error::Refused(it)) if it.contains(reason)),
+        matches!(&result, Err(Error::Refused(message)) if message.contains(reason)),
         "{result:?} is no refusal with {reason:?}"
     );
 }

@@ -14,7 +14,7 @@ fn open() -> Db<App> {
 }
 
 fn query(db: &Db<App>, sql: &str) -> String {
-    db.read(|it| rows(it, sql)).unwrap()
+    db.read(|connection| rows(connection, sql)).unwrap()
 }
 
 #[test]

@@ -24,8 +24,8 @@ fn a_panic_is_undone_on_every_member_and_after_a_restart() {
     let mut all = Vec::from(NODES.map(open));
     all[0].migrate(&[SCHEMA]).unwrap();
     // The leader misses the call, and finds it in the log after its start.
-    until(|| all.iter().any(|it| it.member().active().is_some()));
-    all.sort_by_key(|it| it.member().active().is_some());
+    until(|| all.iter().any(|db| db.member().active().is_some()));
+    all.sort_by_key(|db| db.member().active().is_some());
     let id = all[2].member().id().0;
     stop(all.remove(2));
     let missing = App::Unwrap("SELECT v FROM t".into());
@@ -36,7 +36,11 @@ fn a_panic_is_undone_on_every_member_and_after_a_restart() {
     all.push(open(id));
     for db in &all {
         db.execute("INSERT INTO u VALUES(random())", ()).unwrap();
-        assert_eq!(db.read(|it| rows(it, "SELECT * FROM t")).unwrap(), "1");
+        assert_eq!(
+            db.read(|connection| rows(connection, "SELECT * FROM t"))
+                .unwrap(),
+            "1"
+        );
     }
 }
 

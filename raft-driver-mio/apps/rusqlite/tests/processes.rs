@@ -47,7 +47,11 @@ pub(crate) fn enter_container() -> Option<PathBuf> {
         tempfile::tempdir().unwrap(),
         thread::current().name().unwrap().to_owned(),
     );
-    if !unshare().arg("true").status().is_ok_and(|it| it.success()) {
+    if !unshare()
+        .arg("true")
+        .status()
+        .is_ok_and(|status| status.success())
+    {
         skip("namespaces");
         return None;
     }
@@ -87,15 +91,16 @@ pub(crate) fn fill(file: &Path) {
 }
 
 fn write(db: &Db<App>, key: &str, count: u64) -> Result<(), Error> {
-    let inserts = ["keys", "search"].map(|it| format!("INSERT INTO {it} VALUES('{key}')"));
+    let inserts = ["keys", "search"].map(|table| format!("INSERT INTO {table} VALUES('{key}')"));
     if count.is_multiple_of(10) {
-        let applied: u32 =
-            db.read(|it| it.query_row("SELECT count(*) FROM raft_migrations", [], |it| it.get(0)))?;
+        let applied: u32 = db.read(|connection| {
+            connection.query_row("SELECT count(*) FROM raft_migrations", [], |row| row.get(0))
+        })?;
         db.migrate(&vec![MIGRATION; applied as usize + 1])?;
     }
     match count % 2 {
         0 => db
-            .transaction(inserts.iter().flat_map(|it| Statement::new(it, ())))
+            .transaction(inserts.iter().flat_map(|sql| Statement::new(sql, ())))
             .map(drop),
         _ => db.call(App::Careless(inserts.into())).map(drop),
     }
@@ -124,7 +129,7 @@ fn node() {
             .member()
             .latest()
             .log
-            .is_some_and(|it| it.members.iter().filter(|it| it.votes).count() == 3);
+            .is_some_and(|log| log.members.iter().filter(|status| status.votes).count() == 3);
         if request.exists() && has_all_voters && db.backup(root.join("backup")).is_ok() {
             assert_eq!(db.member().compare().unwrap().differing(), []);
             fs::remove_file(request).unwrap();
@@ -162,7 +167,7 @@ impl Nodes {
                 self.1
                     .iter_mut()
                     .flatten()
-                    .all(|it| it.0.try_wait().unwrap().is_none()),
+                    .all(|process| process.0.try_wait().unwrap().is_none()),
                 "a node has exited"
             );
             condition(self)
@@ -172,7 +177,13 @@ impl Nodes {
     fn acknowledged(&self, id: u64) -> Vec<String> {
         self.log(id)
             .split_inclusive('\n')
-            .filter_map(|it| Some(it.strip_prefix("acknowledged ")?.strip_suffix('\n')?.into()))
+            .filter_map(|line| {
+                Some(
+                    line.strip_prefix("acknowledged ")?
+                        .strip_suffix('\n')?
+                        .into(),
+                )
+            })
             .collect()
     }
 
@@ -185,17 +196,17 @@ impl Nodes {
         .unwrap();
         files
             .flatten()
-            .flat_map(|it| fs::read_link(it.path()))
-            .any(|it| {
-                it.to_string_lossy().ends_with(" (deleted)")
-                    && it.parent().is_some_and(|it| it.ends_with("db"))
+            .flat_map(|entry| fs::read_link(entry.path()))
+            .any(|path| {
+                path.to_string_lossy().ends_with(" (deleted)")
+                    && path.parent().is_some_and(|path| path.ends_with("db"))
             })
     }
 
     /// Every node writes again, has each acknowledged row exactly once, and has run no command in part.
     fn verify(&mut self, after: &str) {
         for (id, before) in NODES.map(|id| (id, self.acknowledged(id).len())) {
-            self.until(|it| it.acknowledged(id).len() > before + 3);
+            self.until(|nodes| nodes.acknowledged(id).len() > before + 3);
         }
         let acknowledged = NODES.map(|id| self.acknowledged(id)).concat();
         for id in NODES {
@@ -208,7 +219,7 @@ impl Nodes {
             let keys = BTreeSet::from_iter(all.split(' '));
             assert_eq!(keys.len(), all.split(' ').count());
             assert!(
-                acknowledged.iter().all(|it| keys.contains(&**it)),
+                acknowledged.iter().all(|key| keys.contains(&**key)),
                 "node {id} has lost a row after {after}"
             );
             assert_eq!(query("SELECT key FROM search('k*')"), all);
@@ -228,8 +239,8 @@ impl Drop for Nodes {
         for id in NODES.into_iter().filter(|_| thread::panicking()) {
             self.log(id)
                 .lines()
-                .filter(|it| !it.starts_with("acknowledged"))
-                .for_each(|it| println!("node {id}: {it}"));
+                .filter(|line| !line.starts_with("acknowledged"))
+                .for_each(|line| println!("node {id}: {line}"));
         }
     }
 }
@@ -252,7 +263,7 @@ fn every_acknowledged_row_exists_once_on_every_node_in_ci() {
     NODES.into_iter().for_each(|id| nodes.start(id));
     nodes.verify("the start");
     for victims in [&[1][..], &[2], &[3], &NODES] {
-        nodes.until(|it| it.is_migrating(victims[0]));
+        nodes.until(|nodes| nodes.is_migrating(victims[0]));
         victims.iter().for_each(|id| nodes.kill(*id));
         victims.iter().for_each(|id| nodes.start(*id));
         nodes.verify(&format!("killing {victims:?}"));
@@ -265,12 +276,12 @@ fn every_acknowledged_row_exists_once_on_every_node_in_ci() {
     }
     for (id, filler) in [(1, "1/db/filler"), (2, "2/filler")] {
         let before = nodes.log(id).len();
-        nodes.until(|it| {
+        nodes.until(|nodes| {
             fill(&root.join(filler));
-            it.log(id)[before..].contains(r#"event="disk_full""#)
+            nodes.log(id)[before..].contains(r#"event="disk_full""#)
         });
         let before = nodes.acknowledged(3).len();
-        nodes.until(|it| it.acknowledged(3).len() > before + 10);
+        nodes.until(|nodes| nodes.acknowledged(3).len() > before + 10);
         fs::remove_file(root.join(filler)).unwrap();
         nodes.verify(&format!("filling the disk of {id}"));
     }
@@ -306,7 +317,8 @@ fn a_full_disk_fails_the_batch_even_if_a_procedure_ignores_it() {
         db.apply(call, &at(2)).unwrap().unwrap();
         db.commit(&Default::default()).unwrap();
         assert_eq!(
-            db.read(|it| rows(it, "SELECT count(*) FROM t")).unwrap(),
+            db.read(|connection| rows(connection, "SELECT count(*) FROM t"))
+                .unwrap(),
             (901 + done).to_string()
         );
     }

@@ -55,23 +55,30 @@ fn dropping_a_query_interrupts_only_its_own_sql() {
             pause(2);
             db.prepare("SELECT 1")?.exists([]).map(|_| pause(3))
         };
-        let mut future = Box::pin(db.read_async(move |it| Ok(ended.send(look(it)))));
+        let mut future =
+            Box::pin(db.read_async(move |connection| Ok(ended.send(look(connection)))));
         until(|| block_on(poll_once(&mut future)).is_none() && has_started.try_recv().is_ok());
         drop(future);
         dropped.send(()).unwrap();
         assert_eq!(
-            result.recv().unwrap().map_err(|it| it.sqlite_error_code()),
+            result
+                .recv()
+                .unwrap()
+                .map_err(|error| error.sqlite_error_code()),
             expected
         );
-        assert_eq!(db.read(|it| rows(it, &long)).unwrap(), "5000");
+        assert_eq!(
+            db.read(|connection| rows(connection, &long)).unwrap(),
+            "5000"
+        );
     }
 
     // This one has returned its connection to the pool, but nobody has taken its result.
     let (release, released) = channel::<()>();
     let marked = "SELECT 'marked'";
-    let mut future = Some(Box::pin(db.peek_async(move |it| {
+    let mut future = Some(Box::pin(db.peek_async(move |connection| {
         let _ = released.recv();
-        rows(it, marked)
+        rows(connection, marked)
     })));
     let (finished, has_finished) = channel();
     let waker = Waker::from(Arc::new(SendOnWake(finished)));
@@ -80,19 +87,19 @@ fn dropping_a_query_interrupts_only_its_own_sql() {
     drop(release);
     // A connection that returned during the search could end up below all those that the search holds, and never be reached.
     has_finished.recv().unwrap();
-    let mut look = |it: &Connection| {
-        let runs = it
+    let mut look = |connection: &Connection| {
+        let runs = connection
             .prepare_cached(marked)?
             .get_status(rusqlite::StatementStatus::Run);
-        let mut statement = it.prepare("VALUES(1), (2), (3)")?;
+        let mut statement = connection.prepare("VALUES(1), (2), (3)")?;
         let rows = statement.query_map([], |_| Ok(future.take_if(|_| runs > 0).is_some()))?;
         rows.collect::<Result<Vec<_>, _>>()
     };
     // The pool may have other connections on top of it, and the member may be using it.
     until(|| {
         let mut found = false;
-        nested(&db, 16, &mut |it| {
-            found |= look(it).unwrap().contains(&true)
+        nested(&db, 16, &mut |connection| {
+            found |= look(connection).unwrap().contains(&true)
         });
         found
     });
@@ -107,8 +114,8 @@ impl Wake for SendOnWake {
 }
 
 fn nested(db: &Db, depth: u32, look: &mut dyn FnMut(&Connection)) {
-    let inner = |it: &Connection| {
-        look(it);
+    let inner = |connection: &Connection| {
+        look(connection);
         Ok((depth > 1).then(|| nested(db, depth - 1, look)))
     };
     db.peek(inner).unwrap();
@@ -155,7 +162,7 @@ fn a_peek_needs_the_data_but_no_majority_in_ci() {
         let results = [db.peek(count), block_on(db.peek_async(count))];
         results
             .iter()
-            .all(|it| matches!(it, Err(Error::NotRun(Refusal::NoData))))
+            .all(|result| matches!(result, Err(Error::NotRun(Refusal::NoData))))
     };
     let first = open(1);
     assert!(waits(&first));
@@ -164,7 +171,7 @@ fn a_peek_needs_the_data_but_no_majority_in_ci() {
     for lost in ["1/db", "1/raft", "1"] {
         until(|| {
             all.iter()
-                .all(|it| it.peek(count).is_ok() && it.member().latest().is_ready())
+                .all(|db| db.peek(count).is_ok() && db.member().latest().is_ready())
         });
         all.into_iter().for_each(stop);
         let alone = open(1);

@@ -216,8 +216,10 @@ fn open_plain(file: &Path, at: &At, now: String) -> rusqlite::Result<Connection>
     let byte = random.clone();
     let flags = FunctionFlags::SQLITE_UTF8;
     db.create_scalar_function("random", 0, flags, move |_| Ok(random() as i64))?;
-    db.create_scalar_function("randomblob", 1, flags, move |it| {
-        Ok(Vec::from_iter((0..it.get::<i64>(0)?).map(|_| byte() as u8)))
+    db.create_scalar_function("randomblob", 1, flags, move |context| {
+        Ok(Vec::from_iter(
+            (0..context.get::<i64>(0)?).map(|_| byte() as u8),
+        ))
     })?;
     db.create_scalar_function("current_timestamp", 0, flags, move |_| Ok(now.clone()))?;
     // FTS5 reads its options. The table is missing only before the first migration.
@@ -269,7 +271,7 @@ fn assert_same_tables(
     let differing = Vec::from_iter(
         ours.keys()
             .chain(theirs.keys())
-            .filter(|it| ours.get(*it) != theirs.get(*it)),
+            .filter(|key| ours.get(*key) != theirs.get(*key)),
     );
     assert!(differing.is_empty(), "{context}: {differing:?}");
 }
@@ -277,7 +279,7 @@ fn assert_same_tables(
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn members_agree_with_each_other_and_with_a_plain_sqlite_in_ci() {
-    for seed in 0..env::var("SQLITE_TEST_SEEDS").map_or(3, |it| it.parse().unwrap()) {
+    for seed in 0..env::var("SQLITE_TEST_SEEDS").map_or(3, |count| count.parse().unwrap()) {
         let mut dice = Dice::new(seed);
         let writes = Vec::from_iter((0..COMMANDS).map(|_| dice.write()));
         let first = run_member(&writes, seed, 0);

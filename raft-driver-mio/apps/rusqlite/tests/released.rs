@@ -69,7 +69,11 @@ fn assert_complete(release: &[u8], members: [Db<App>; 3]) {
     for line in text(release, "rows.tsv").lines() {
         let (sql, expected) = line.split_once('\t').unwrap();
         for db in &members {
-            assert_eq!(db.read(|it| rows(it, sql)).unwrap(), expected, "{db:?}");
+            assert_eq!(
+                db.read(|connection| rows(connection, sql)).unwrap(),
+                expected,
+                "{db:?}"
+            );
         }
     }
     let [.., third] = &members;
@@ -102,7 +106,10 @@ fn assert_same_results(release: &[u8], revision: u32) {
         for result in replay.step().unwrap() {
             results.push(match result {
                 Ok(Output::Sql(all)) => {
-                    format!("{:?}", Vec::from_iter(all.iter().map(|it| it.changes())))
+                    format!(
+                        "{:?}",
+                        Vec::from_iter(all.iter().map(|outcome| outcome.changes()))
+                    )
                 }
                 Ok(Output::Call(rowid)) => rowid.to_string(),
                 Ok(Output::Migrated) => "migrated".into(),
@@ -178,7 +185,7 @@ fn the_database_of_the_example_starts_a_cluster() {
     members[1].execute(insert, ()).unwrap();
     let notes = "SELECT id, body, name FROM notes LEFT JOIN tags ON note = id ORDER BY id";
     for db in &members {
-        let found = db.read(|it| rows(it, notes)).unwrap();
+        let found = db.read(|connection| rows(connection, notes)).unwrap();
         assert_eq!(found, "5|only in the WAL|NULL 7|old|red 8|new|NULL");
     }
     members.into_iter().for_each(stop);

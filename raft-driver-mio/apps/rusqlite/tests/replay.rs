@@ -26,7 +26,9 @@ impl Texts for Table {
     }
 
     fn texts(state: &Self::State) -> Vec<String> {
-        let all = state.read(|it| rows(it, "SELECT text FROM t")).unwrap();
+        let all = state
+            .read(|connection| rows(connection, "SELECT text FROM t"))
+            .unwrap();
         all.split(' ').map(String::from).collect()
     }
 

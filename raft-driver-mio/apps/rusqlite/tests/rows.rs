@@ -111,7 +111,7 @@ fn the_refusal_names_what_has_ended_the_transaction_of_a_procedure() {
     };
     let error = ignore("INSERT INTO t VALUES(zeroblob(7e7))").unwrap_err();
     assert!(
-        matches!(&error, Error::Refused(it) if it.contains("too big") && !it.contains("ROLLBACK")),
+        matches!(&error, Error::Refused(message) if message.contains("too big") && !message.contains("ROLLBACK")),
         "{error}"
     );
     assert_refused(ignore("INSERT OR ROLLBACK INTO t VALUES(1)"), "ROLLBACK");
@@ -128,7 +128,7 @@ fn an_application_can_implement_to_sql() {
     impl ToSql for Price {
         fn to_sql(&self, target: Assign) -> rusqlite::Result<()> {
             match self {
-                Price::Cents(it) => format!("{it} ct").to_sql(target),
+                Price::Cents(cents) => format!("{cents} ct").to_sql(target),
                 Price::Unset => Ok(()),
                 Price::Invalid => Err(rusqlite::Error::ToSqlConversionFailure("no price".into())),
             }

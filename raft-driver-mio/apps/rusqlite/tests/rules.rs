@@ -112,13 +112,13 @@ fn only_a_migration_changes_the_schema() {
         "DELETE FROM sqlite_stat1",
         "PRAGMA user_version = 1",
     ];
-    let cases = changes.map(|it| (it, "`migrate`"));
+    let cases = changes.map(|sql| (sql, "`migrate`"));
     assert_all_refused(&cases, |sql| statements(&[sql]));
     assert_all_refused(&cases, careless);
     let mut member = Member::new(SCHEMA);
     changes
         .iter()
-        .for_each(|it| _ = member.migrate(it).unwrap());
+        .for_each(|sql| _ = member.migrate(sql).unwrap());
 }
 
 #[test]
@@ -334,7 +334,7 @@ fn the_step_limit_is_the_same_whatever_is_cached() {
     };
     let lengths = Vec::from_iter(10_000..40_000);
     let too_long =
-        lengths[lengths.partition_point(|it| Member::new("").apply(command(*it)).is_ok())];
+        lengths[lengths.partition_point(|length| Member::new("").apply(command(*length)).is_ok())];
     let mut member = Member::new("");
     for warm_up in [10, 30, 50] {
         member.apply(command(warm_up)).unwrap();

@@ -114,7 +114,7 @@ fn beside(threads: &[(u64, u64)], mebibytes_a_second: u64, is_cancelled: bool) -
         (now, wal) = (now + 1, wal + mebibytes_a_second * MIB / 10);
         outcome.peak = outcome.peak.max(wal / MIB);
         let (sizes, mut waiting) = (with_wal(wal), Vec::new());
-        for (thread, read) in reads.iter_mut().enumerate().filter(|it| it.1.1 <= now) {
+        for (thread, read) in reads.iter_mut().enumerate().filter(|read| read.1.1 <= now) {
             if time(read.2) >= source::MAX_WAIT {
                 let (began, waits) = (time(read.0), !is_cancelled && sizes.delays_long_read());
                 ended.push(LongRead { began, waits });
@@ -131,11 +131,11 @@ fn beside(threads: &[(u64, u64)], mebibytes_a_second: u64, is_cancelled: bool) -
             reads
                 .iter()
                 .enumerate()
-                .filter(|it| !waiting.contains(&it.0))
+                .filter(|read| !waiting.contains(&read.0))
         };
-        let oldest = running().map(|it| it.1.0).min();
+        let oldest = running().map(|read| read.1.0).min();
         schedule.checkpointed(time(now), oldest.unwrap_or(wal), wal);
-        let needed = running().map(|it| it.1.1 - now).max().unwrap_or(0);
+        let needed = running().map(|read| read.1.1 - now).max().unwrap_or(0);
         match schedule.wait(time(now), &sizes) {
             Some(wait) if time(needed) <= wait => {
                 (now, wal) = (now + needed, 0);
@@ -158,7 +158,11 @@ fn beside(threads: &[(u64, u64)], mebibytes_a_second: u64, is_cancelled: bool) -
 }
 
 fn stalls(outcome: &Outcome) -> usize {
-    outcome.vain_waits.iter().filter(|it| **it > SECOND).count()
+    outcome
+        .vain_waits
+        .iter()
+        .filter(|wait| **wait > SECOND)
+        .count()
 }
 
 #[test]
@@ -190,7 +194,7 @@ fn long_reads_without_a_gap_stall_the_calls_once_and_cause_one_warning() {
             let waited: Duration = outcome.vain_waits.iter().sum();
             assert!(waited < 3 * SECOND, "{threads:?} {rate} {outcome:?}");
             assert!(
-                matches!(outcome.warnings[..], [it] if it.contains(cause)),
+                matches!(outcome.warnings[..], [warning] if warning.contains(cause)),
                 "{threads:?} {rate} {outcome:?}"
             );
         }

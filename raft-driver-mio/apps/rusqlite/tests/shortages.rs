@@ -75,7 +75,10 @@ fn a_member_waits_while_its_disk_or_its_quota_is_full_in_ci() {
             until(|| fs::remove_file("failed").is_ok());
             fs::remove_file("errno").unwrap();
         });
-        assert_eq!(db.read(|it| rows(it, COUNT)).unwrap(), count.to_string());
+        assert_eq!(
+            db.read(|connection| rows(connection, COUNT)).unwrap(),
+            count.to_string()
+        );
         let _ = fs::remove_file("failed");
     }
 }
@@ -97,7 +100,7 @@ fn a_member_writes_and_compacts_while_its_application_holds_all_descriptors() {
         db.member().compact().unwrap();
     }
     drop(held);
-    assert_eq!(db.read(|it| rows(it, COUNT)).unwrap(), "3");
+    assert_eq!(db.read(|connection| rows(connection, COUNT)).unwrap(), "3");
 }
 
 #[test]
@@ -173,9 +176,9 @@ fn a_temp_table_returns_its_disk_space() {
     member.commit();
     let open = fs::read_dir("/proc/self/fd").unwrap().flatten();
     let unlinked = open
-        .flat_map(|it| fs::metadata(it.path()))
-        .filter(|it| it.nlink() == 0);
-    let size: u64 = unlinked.map(|it| it.len()).sum();
+        .flat_map(|entry| fs::metadata(entry.path()))
+        .filter(|metadata| metadata.nlink() == 0);
+    let size: u64 = unlinked.map(|metadata| metadata.len()).sum();
     assert_eq!(size, 0);
     member.execute("SELECT changes()").unwrap();
 }

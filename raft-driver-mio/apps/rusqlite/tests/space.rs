@@ -59,8 +59,9 @@ fn the_wal_is_bounded_beside_overlapping_queries_in_ci() {
     let sizes: Result<Vec<_>, _> = thread::scope(|scope| {
         for millis in [310, 430, 590, 670, 730] {
             let query = move || {
-                db.peek(|it| {
-                    rows(it, "SELECT 1").map(|_| thread::sleep(Duration::from_millis(millis)))
+                db.peek(|connection| {
+                    rows(connection, "SELECT 1")
+                        .map(|_| thread::sleep(Duration::from_millis(millis)))
                 })
             };
             scope.spawn(move || {
@@ -127,7 +128,7 @@ fn no_batch_takes_the_space_that_the_checkpoint_needs_after_a_long_read_in_ci() 
     assert!(fits(UPDATE));
     let all = "SELECT count(*), max(n) - 3, (SELECT * FROM pragma_quick_check) FROM t";
     assert_eq!(
-        db.read(|it| rows(it, all)).unwrap(),
+        db.read(|connection| rows(connection, all)).unwrap(),
         format!("3072|{updates}|ok")
     );
 }
@@ -202,7 +203,8 @@ fn a_peek_works_on_a_full_disk_in_ci() {
     thread::spawn(move || writer.execute(&large, ()));
     until(|| has(&db, Condition::DiskFull));
     assert_eq!(
-        db.peek(|it| rows(it, "SELECT count(*) FROM t")).unwrap(),
+        db.peek(|connection| rows(connection, "SELECT count(*) FROM t"))
+            .unwrap(),
         "256"
     );
 }
@@ -216,8 +218,8 @@ fn the_connections_of_a_burst_are_kept_and_later_closed_in_ci() {
     let db = Sqlite::<App>::for_test(root.join("2/db"), &[SCHEMA]).unwrap();
     let connections = || {
         let files = fs::read_dir("/proc/self/fd").unwrap().flatten();
-        let files = files.flat_map(|it| fs::read_link(it.path()));
-        files.filter(|it| it.ends_with("0.sqlite-wal")).count()
+        let files = files.flat_map(|entry| fs::read_link(entry.path()));
+        files.filter(|path| path.ends_with("0.sqlite-wal")).count()
     };
     let before = connections();
     drop(Vec::from_iter((0..40).map(|_| db.reader().unwrap())));
@@ -331,6 +333,6 @@ fn making_space_for_a_checkpoint_keeps_the_open_batch() {
     until(|| size(&root, "-wal") < 20);
     fs::remove_file(root.join("2/filler")).unwrap();
     drop((long_read, db));
-    let count = open().read(|it| rows(it, "SELECT count(*) FROM t"));
+    let count = open().read(|connection| rows(connection, "SELECT count(*) FROM t"));
     assert_eq!(count.unwrap(), "2");
 }

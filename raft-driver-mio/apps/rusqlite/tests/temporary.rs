@@ -12,11 +12,18 @@ fn each_database_has_its_own_directory_until_its_last_clone_is_dropped() {
     for db in all {
         assert_refused(db.execute("CREATE TABLE t(v)", ()), "migrat");
         db.migrate(&["CREATE TABLE t(v)"]).unwrap();
-        let file = db.read(|it| Ok(PathBuf::from(it.path().unwrap()))).unwrap();
+        let file = db
+            .read(|connection| Ok(PathBuf::from(connection.path().unwrap())))
+            .unwrap();
         let (dir, clone) = (file.ancestors().nth(2).unwrap(), db.clone());
         drop(db);
         clone.execute("INSERT INTO t VALUES(1)", ()).unwrap();
-        assert_eq!(clone.read(|it| rows(it, "SELECT * FROM t")).unwrap(), "1");
+        assert_eq!(
+            clone
+                .read(|connection| rows(connection, "SELECT * FROM t"))
+                .unwrap(),
+            "1"
+        );
         assert!(dir.join("raft").exists());
         let member = clone.member().clone();
         drop(clone);
@@ -29,5 +36,9 @@ fn each_database_has_its_own_directory_until_its_last_clone_is_dropped() {
 fn the_first_call_runs_the_latest_version_of_the_procedures() {
     let db = Db::<App>::temporary_with_procedures().unwrap();
     assert_eq!(db.call(App::Version).unwrap(), App::VERSION.to_string());
-    assert_eq!(db.read(|it| rows(it, "SELECT twice(2)")).unwrap(), "4");
+    assert_eq!(
+        db.read(|connection| rows(connection, "SELECT twice(2)"))
+            .unwrap(),
+        "4"
+    );
 }

@@ -23,13 +23,17 @@ impl raft_replica::StateMachine for Visits {
     type Command = String;
     type Answer = u64;
     fn apply(&mut self, page: String, _: &raft_replica::At) -> u64 {
-        *self.0.entry(page).and_modify(|n| *n += 1).or_insert(1)
+        *self
+            .0
+            .entry(page)
+            .and_modify(|count| *count += 1)
+            .or_insert(1)
     }
 }
 
 fn address(id: NodeId) -> String {
     let host = env::var("VISITS_HOST").unwrap_or("127.0.0.1".into());
-    let base = env::var("VISITS_BASE_PORT").map_or(7400, |it| it.parse().expect("a port"));
+    let base = env::var("VISITS_BASE_PORT").map_or(7400, |text| text.parse().expect("a port"));
     format!("{host}:{}", id.0.saturating_add(base))
 }
 
@@ -49,7 +53,7 @@ async fn main() -> Result {
         Some(_) => Err("start with found, join, restart or auto")?,
     };
     let mut settings = Settings::new("visits", Config::new(id, Options::default())?, start);
-    settings.peers = [1, 2, 3].map(|n| (NodeId(n), address(NodeId(n)))).into();
+    settings.peers = [1, 2, 3].map(|id| (NodeId(id), address(NodeId(id)))).into();
     settings.limits.log = 64 << 10; // Tiny, so that you see snapshots.
     let listener = net::TcpListener::bind(address(id)).await?;
     let mut transport = Transport::new(&settings, address(id), listener);
@@ -62,7 +66,11 @@ async fn main() -> Result {
     let at = began.elapsed();
     member.handle(Input::Admin(Token(0), Admin::SetWallClock { unix, at }));
     let (typed, mut lines) = mpsc::channel(1);
-    thread::spawn(move || io::stdin().lines().try_for_each(|l| typed.blocking_send(l)));
+    thread::spawn(move || {
+        io::stdin()
+            .lines()
+            .try_for_each(|line| typed.blocking_send(line))
+    });
     eprintln!("listening on {}: press Enter for the commands", address(id));
     loop {
         // `next` waits for the disk. Inside a spawned task, wrap it in `block_in_place`.
@@ -84,7 +92,7 @@ async fn main() -> Result {
                 () = sleep(time) => {}
                 input = transport.receive(has_capacity) => member.handle(input),
                 Some(Ok(line)) = lines.recv() => {
-                    execute(&mut member, &line, began.elapsed()).unwrap_or_else(|e| println!("{e}"));
+                    execute(&mut member, &line, began.elapsed()).unwrap_or_else(|error| println!("{error}"));
                 }
             },
         }

@@ -110,8 +110,9 @@ impl Transport {
                 .outgoing
                 .retain(|&(id, channel), _| id != to || channel == Channel::Datagram),
             LinkOrder::Peers(peers) => {
-                let address =
-                    |peers: &[Peer], id| Some(peers.iter().find(|it| it.id == id)?.address.clone());
+                let address = |peers: &[Peer], id| {
+                    Some(peers.iter().find(|peer| peer.id == id)?.address.clone())
+                };
                 self.outgoing
                     .retain(|&(id, _), _| address(&self.peers, id) == address(&peers, id));
                 self.peers = peers;
@@ -124,7 +125,7 @@ impl Transport {
         let Some(peer) = self
             .peers
             .iter()
-            .find(|it| it.id == to && (has_called || !it.is_former))
+            .find(|peer| peer.id == to && (has_called || !peer.is_former))
         else {
             return;
         };
@@ -171,11 +172,13 @@ impl Transport {
             Arrival::Link(peer, event) => {
                 if event == LinkEvent::Broken {
                     self.outgoing
-                        .retain(|&(id, _), it| id != peer || !it.0.is_closed());
+                        .retain(|&(id, _), connection| id != peer || !connection.0.is_closed());
                 }
                 Some(Input::Link { peer, event })
             }
-            Arrival::Packet { from, address, .. } if self.peers.iter().all(|it| it.id != from) => {
+            Arrival::Packet { from, address, .. }
+                if self.peers.iter().all(|peer| peer.id != from) =>
+            {
                 let event = LinkEvent::Called(Some(address));
                 Some(Input::Link { peer: from, event })
             }

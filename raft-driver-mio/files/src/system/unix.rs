@@ -82,8 +82,11 @@ pub(crate) fn write_at(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()>
 
 /// Some file systems report zero if they store no birth time.
 pub(crate) fn birth_time(path: &Path) -> Option<Duration> {
-    let time = path.metadata().and_then(|it| it.created()).ok()?;
-    (time.duration_since(UNIX_EPOCH).ok()).filter(|it| !it.is_zero())
+    let time = path
+        .metadata()
+        .and_then(|metadata| metadata.created())
+        .ok()?;
+    (time.duration_since(UNIX_EPOCH).ok()).filter(|time| !time.is_zero())
 }
 
 pub(crate) fn free_space(path: &Path) -> io::Result<u64> {
@@ -168,7 +171,7 @@ fn may_use_all_files() -> bool {
     use rustix::thread::{CapabilitySet, capabilities};
 
     let needed = CapabilitySet::CHOWN | CapabilitySet::DAC_OVERRIDE | CapabilitySet::FOWNER;
-    capabilities(None).is_ok_and(|it| it.effective.contains(needed))
+    capabilities(None).is_ok_and(|sets| sets.effective.contains(needed))
 }
 
 #[cfg(not(target_os = "linux"))]

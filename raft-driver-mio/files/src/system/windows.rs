@@ -36,7 +36,11 @@ fn retry<T>(codes: &[i32], mut call: impl FnMut() -> io::Result<T>) -> io::Resul
     let mut pauses = (1..=RETRIES).map(|count| PAUSE_STEP * count);
     loop {
         match call() {
-            Err(error) if error.raw_os_error().is_some_and(|it| codes.contains(&it)) => {
+            Err(error)
+                if error
+                    .raw_os_error()
+                    .is_some_and(|code| codes.contains(&code)) =>
+            {
                 let busy = io::Error::new(ErrorKind::ResourceBusy, error);
                 std::thread::sleep(pauses.next().ok_or(busy)?);
             }
@@ -93,7 +97,7 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
 /// This also deletes the removed files that a crash has left behind.
 pub(crate) fn list(folder: &Path) -> io::Result<Vec<String>> {
     let mut names = super::names_in(folder)?;
-    for name in names.extract_if(.., |it| it.starts_with(REMOVED)) {
+    for name in names.extract_if(.., |name| name.starts_with(REMOVED)) {
         let _ = fs::remove_file(folder.join(name));
     }
     Ok(names)
@@ -105,7 +109,7 @@ pub(crate) fn open_read_only(path: &Path) -> io::Result<File> {
 
 pub(crate) fn list_read_only(folder: &Path) -> io::Result<Vec<String>> {
     let mut names = super::names_in(folder)?;
-    names.retain(|it| !it.starts_with(REMOVED));
+    names.retain(|name| !name.starts_with(REMOVED));
     Ok(names)
 }
 
@@ -183,7 +187,10 @@ mod tests {
             dir.open("state").map(drop),
         ] {
             let remedy = file_system_remedy(&result.unwrap_err());
-            assert!(remedy.is_some_and(|it| it.contains("virus")), "{remedy:?}");
+            assert!(
+                remedy.is_some_and(|remedy| remedy.contains("virus")),
+                "{remedy:?}"
+            );
         }
     }
 

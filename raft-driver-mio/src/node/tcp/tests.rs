@@ -53,7 +53,7 @@ fn advance_to(end: End, tcp: &mut Tcp, poll: &mut Poll) {
             while pending(tcp).is_some() {
                 assert!(now() < deadline, "no connection");
                 poll.poll(&mut events, Some(TEST_TIMEOUT)).unwrap();
-                events.iter().for_each(|it| tcp.ready(it));
+                events.iter().for_each(|event| tcp.ready(event));
             }
         }
     }

@@ -43,7 +43,7 @@ pub(crate) fn find(dir: &Path) -> PathBuf {
 /// The pointer in a copy of the directory leads to another node. After a reboot, another user may have created the path.
 fn pointed_to(dir: &Path) -> Option<PathBuf> {
     let pointer = fs::read(dir.join(POINTER_NAME)).ok()?;
-    let socket = Path::new(OsStr::from_bytes(pointer.split(|it| *it == 0).nth(1)?));
+    let socket = Path::new(OsStr::from_bytes(pointer.split(|byte| *byte == 0).nth(1)?));
     let folder = socket.parent()?.file_name()?.to_str()?;
     let is_ours = folder.starts_with(FOLDER_PREFIX) && socket.ends_with(SOCKET_NAME);
     (is_ours && pointer_to(dir, socket).ok()? == pointer).then(|| socket.to_owned())
@@ -56,7 +56,7 @@ fn pointer_to(dir: &Path, socket: &Path) -> io::Result<Vec<u8>> {
     }
     let (dir, owner) = (dir.canonicalize()?, found.uid().to_string());
     let parts = [dir.as_os_str(), socket.as_os_str(), owner.as_ref()];
-    Ok(parts.map(|it| [it.as_bytes(), &[0]].concat()).concat())
+    Ok(parts.map(|part| [part.as_bytes(), &[0]].concat()).concat())
 }
 
 /// Creates the socket, and replaces any that a killed node has left. The caller must hold the directory's lock.
@@ -66,7 +66,7 @@ pub(crate) fn bind(dir: &Path, owner: Owner) -> io::Result<UnixListener> {
         // systemd's folder comes first, because a service may have a /tmp of its own. A read-only container has only /dev/shm.
         let runtime = std::env::var_os("RUNTIME_DIRECTORY").unwrap_or_default();
         // systemd joins several folders with colons.
-        let places = std::env::split_paths(&runtime).filter(|it| !it.as_os_str().is_empty());
+        let places = std::env::split_paths(&runtime).filter(|path| !path.as_os_str().is_empty());
         let mut places = places.chain([std::env::temp_dir(), "/dev/shm".into()]);
         let bound = places.find_map(|place| bind_elsewhere(dir, &place, owner).ok());
         bound.ok_or(error)
@@ -81,7 +81,7 @@ fn bind_in(dir: &Path, owner: Owner) -> io::Result<UnixListener> {
     DirBuilder::new().mode(0o700).create(&private)?;
     // A kill leaves these behind, and the owner's next start must be able to remove them.
     owner.give(&private);
-    let bound = with_short_path(&unready, |it| UnixListener::bind(it)).and_then(|listener| {
+    let bound = with_short_path(&unready, |path| UnixListener::bind(path)).and_then(|listener| {
         fs::set_permissions(&unready, fs::Permissions::from_mode(0o600))?;
         fs::rename(&unready, dir.join(SOCKET_NAME))?;
         owner.give(&dir.join(SOCKET_NAME));
@@ -100,7 +100,7 @@ fn bind_elsewhere(dir: &Path, place: &Path, owner: Owner) -> io::Result<UnixList
     DirBuilder::new().mode(0o700).create(&folder)?;
     owner.give(&folder);
     // Without a rename, programs that clean temporary folders see that the socket is in use.
-    let bound = with_short_path(&socket, |it| UnixListener::bind(it)).and_then(|listener| {
+    let bound = with_short_path(&socket, |path| UnixListener::bind(path)).and_then(|listener| {
         fs::set_permissions(&socket, fs::Permissions::from_mode(0o600))?;
         owner.give(&socket);
         File::create_new(&pointer)?.write_all(&pointer_to(dir, &socket)?)?;
@@ -119,7 +119,9 @@ fn remove_with_folder(socket: &Path) {
 
 /// Removes the socket of a data directory, as far as that is possible.
 pub(crate) fn remove(dir: &Path) {
-    pointed_to(dir).iter().for_each(|it| remove_with_folder(it));
+    pointed_to(dir)
+        .iter()
+        .for_each(|path| remove_with_folder(path));
     for name in [POINTER_NAME, SOCKET_NAME] {
         let _ = fs::remove_file(dir.join(name));
     }
@@ -133,7 +135,7 @@ mod tests {
     fn a_socket_elsewhere_is_private_and_belongs_to_one_directory() {
         // The usual temporary folder of macOS has too long a path.
         let [dir, copy, place] = [(); 3].map(|()| tempfile::tempdir_in("/tmp").unwrap());
-        let [dir, copy, place] = [&dir, &copy, &place].map(|it| it.path());
+        let [dir, copy, place] = [&dir, &copy, &place].map(|dir| dir.path());
         let _listener = bind_elsewhere(dir, place, Owner::of(dir)).unwrap();
         let socket = find(dir);
         let mode = |path: &Path| path.metadata().unwrap().mode() & 0o777;
@@ -150,7 +152,7 @@ mod tests {
 
         remove(dir);
         assert_eq!(
-            [dir, place].map(|it| it.read_dir().unwrap().count()),
+            [dir, place].map(|path| path.read_dir().unwrap().count()),
             [0, 0]
         );
     }

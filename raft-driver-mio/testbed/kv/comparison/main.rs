@@ -69,6 +69,6 @@ fn number(variable: &str, default: f64) -> Result<f64> {
     let number = std::env::var(variable).map_or(Some(default), |text| text.parse().ok());
     let error = || format!("{variable} is no positive number: give one such as {default}").into();
     number
-        .filter(|it| *it > 0.0 && it.is_finite())
+        .filter(|number| *number > 0.0 && number.is_finite())
         .ok_or_else(error)
 }

@@ -120,13 +120,17 @@ impl Servers {
 
     /// The [memory](usage::memory) of the largest process.
     pub(crate) fn largest(&self, field: &str) -> Result<u64> {
-        self.processes
-            .iter()
-            .try_fold(0, |most, it| Ok(usage::memory(it.id(), field)?.max(most)))
+        self.processes.iter().try_fold(0, |most, process| {
+            Ok(usage::memory(process.id(), field)?.max(most))
+        })
     }
 
     pub(crate) fn cpu(&self) -> f64 {
-        let ids: Vec<u64> = self.processes.iter().map(|it| it.id().into()).collect();
+        let ids: Vec<u64> = self
+            .processes
+            .iter()
+            .map(|process| process.id().into())
+            .collect();
         usage::cpu(&ids)
     }
 

@@ -74,7 +74,7 @@ pub(crate) fn measure(
         restarts.push(servers.restart(follower)?);
     }
     restarts.sort();
-    let [least, most] = [0, RESTARTS - 1].map(|it| restarts[it].as_secs_f64());
+    let [least, most] = [0, RESTARTS - 1].map(|index| restarts[index].as_secs_f64());
     cell(
         "from `kill -9` of a follower to its first read, s",
         format!("{least:.2} to {most:.2}"),
@@ -96,13 +96,17 @@ fn overwrite(servers: &Servers, id: u8, role: &str, keys: usize, cell: Cell) -> 
         while has_ended.recv_timeout(Duration::from_millis(25)) == Err(RecvTimeoutError::Timeout) {
             disk = folders
                 .iter()
-                .map(|it| usage::disk(it))
+                .map(|folder| usage::disk(folder))
                 .fold(disk, u64::max);
             let mut files = folders
                 .iter()
-                .flat_map(|it| usage::entries(&it.join("snapshots")));
+                .flat_map(|folder| usage::entries(&folder.join("snapshots")));
             let span = std::mem::replace(&mut since, Instant::now())..since;
-            if files.any(|file| file.path().extension().is_some_and(|it| it == "tmp")) {
+            if files.any(|file| {
+                file.path()
+                    .extension()
+                    .is_some_and(|extension| extension == "tmp")
+            }) {
                 snapshots.push(span);
             }
         }
@@ -119,8 +123,10 @@ fn overwrite(servers: &Servers, id: u8, role: &str, keys: usize, cell: Cell) -> 
     let (disk, snapshots) = watcher.join().map_err(|_| "the disks were not measured")?;
     let waits = || turns.iter().flat_map(|turn| &turn.waits);
     let meets_snapshot = |wait: &&Span| {
-        let next = snapshots.partition_point(|it| it.end < wait.start);
-        snapshots.get(next).is_some_and(|it| it.start <= wait.end)
+        let next = snapshots.partition_point(|snapshot| snapshot.end < wait.start);
+        snapshots
+            .get(next)
+            .is_some_and(|snapshot| snapshot.start <= wait.end)
     };
     let rate = median(turns.iter().map(|turn| turn.rate));
     cell(

@@ -42,8 +42,9 @@ pub(crate) fn idle(program: &str, turn: Duration) -> Result<()> {
         std::thread::sleep(turn);
         systems.each_ref().map(Servers::cpu)
     });
-    let shares = [0, 1, 2, 3]
-        .map(|at| median(readings.windows(2).map(|it| it[1][at] - it[0][at])) / turn.as_secs_f64());
+    let shares = [0, 1, 2, 3].map(|at| {
+        median(readings.windows(2).map(|pair| pair[1][at] - pair[0][at])) / turn.as_secs_f64()
+    });
     let mut table = Table::default();
     for ((name, servers), share) in NAMES.iter().zip(&systems).zip(shares) {
         table.add(
@@ -110,7 +111,7 @@ pub(crate) fn rates(program: &str, keys: usize, turn: Duration) -> Result<()> {
         }
         medians = turns
             .each_ref()
-            .map(|turns| median(turns.iter().map(|(_, it)| it.rate)));
+            .map(|turns| median(turns.iter().map(|(_, turn)| turn.rate)));
         for (((name, ..), turns), rate) in columns.iter().zip(&turns).zip(medians) {
             rates.add(
                 row,
@@ -122,7 +123,7 @@ pub(crate) fn rates(program: &str, keys: usize, turn: Duration) -> Result<()> {
                 name,
                 format!("{:.1}", median(turns.iter().map(|(cpu, _)| *cpu))),
             );
-            let all = turns.iter().flat_map(|(_, it)| &it.waits);
+            let all = turns.iter().flat_map(|(_, turn)| &turn.waits);
             waits.add(row, name, latency(all));
         }
     }

@@ -34,10 +34,13 @@ impl Table {
 }
 
 fn place(names: &mut Vec<String>, name: &str) -> usize {
-    names.iter().position(|it| it == name).unwrap_or_else(|| {
-        names.push(name.to_owned());
-        names.len() - 1
-    })
+    names
+        .iter()
+        .position(|known| known == name)
+        .unwrap_or_else(|| {
+            names.push(name.to_owned());
+            names.len() - 1
+        })
 }
 
 pub(crate) fn median(figures: impl IntoIterator<Item = f64>) -> f64 {

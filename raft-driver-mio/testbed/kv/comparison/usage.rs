@@ -23,7 +23,7 @@ pub(crate) fn cpu(processes: &[u64]) -> f64 {
             .collect()
     };
     let mut nanos = 0;
-    for folder in entries(Path::new("/proc")).map(|it| it.path()) {
+    for folder in entries(Path::new("/proc")).map(|entry| entry.path()) {
         let stat = numbers(folder.join("stat"));
         if let [id, _, _, parent, ..] = &stat[..]
             && (processes.contains(id) || processes.contains(parent))

@@ -27,7 +27,7 @@ impl Member {
     fn megabytes(&self, field: &str) -> f64 {
         let status =
             std::fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
-        let line = status.lines().find(|it| it.starts_with(field)).unwrap();
+        let line = status.lines().find(|line| line.starts_with(field)).unwrap();
         line.split_whitespace()
             .nth(1)
             .unwrap()
@@ -125,8 +125,8 @@ impl Cluster {
     fn find_leader(&mut self) {
         let is_found = until(60, || {
             (0..3)
-                .find(|it| self.ask(*it, "leads") == 1)
-                .map(|it| self.leader = it)
+                .find(|member| self.ask(*member, "leads") == 1)
+                .map(|member| self.leader = member)
                 .is_some()
         });
         assert!(is_found, "no leader");
@@ -149,8 +149,8 @@ impl Cluster {
         self.members[member].steady = steady;
         let files = std::fs::read_dir(self.root.path().join(format!("{member}/snapshots")))
             .unwrap()
-            .filter_map(|it| it.ok()?.metadata().ok());
-        let largest = files.map(|it| it.len()).max().unwrap_or(0) / 1_000_000;
+            .filter_map(|entry| entry.ok()?.metadata().ok());
+        let largest = files.map(|metadata| metadata.len()).max().unwrap_or(0) / 1_000_000;
         println!("restart to first read: {took:.2?}, {steady:.0} MB, snapshot {largest} MB");
     }
 
@@ -173,9 +173,9 @@ impl Cluster {
         } else {
             ", the leader has changed"
         };
-        let members = [0, 1, 2].map(|it| &self.members[(self.leader + it) % 3]);
-        let [peak, after] =
-            ["VmHWM", "VmRSS"].map(|field| members.map(|it| it.megabytes(field) / it.steady));
+        let members = [0, 1, 2].map(|offset| &self.members[(self.leader + offset) % 3]);
+        let [peak, after] = ["VmHWM", "VmRSS"]
+            .map(|field| members.map(|member| member.megabytes(field) / member.steady));
         println!(
             "{name}: gap {} ms, took {took:.1?}, peak {peak:.2?}, afterwards {after:.2?}{note}",
             gap.as_millis()

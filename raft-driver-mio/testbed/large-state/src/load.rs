@@ -39,7 +39,8 @@ impl<T> StateMachine for Extended<T> {
 }
 
 pub(crate) fn run() {
-    let objects = |count| BTreeMap::from_iter((0..count).map(|it| crate::member::object(it, it)));
+    let objects =
+        |count| BTreeMap::from_iter((0..count).map(|number| crate::member::object(number, number)));
     measure("objects", objects(200_000), None);
     measure("objects in the tree form", objects(200_000), Some(None));
     measure("long strings", vec!["a".repeat(1_000); 100_000], None);

@@ -57,25 +57,27 @@ fn measure(map: &str, objects: u64) {
 }
 
 fn snapshot(cluster: &mut Cluster, name: &str) {
-    cluster.during(name, |it| _ = it.ask(it.leader, "compact"))
+    cluster.during(name, |cluster| _ = cluster.ask(cluster.leader, "compact"))
 }
 
 fn comparison(cluster: &mut Cluster) {
-    cluster.during("requested comparison", |it| {
-        it.requested = it.ask(it.leader, "compare")
+    cluster.during("requested comparison", |cluster| {
+        cluster.requested = cluster.ask(cluster.leader, "compare")
     })
 }
 
 /// A member asks for one ten seconds after its start.
 fn automatic_comparison(cluster: &mut Cluster) {
     cluster.restart(cluster.follower(), "default");
-    cluster.during("automatic comparison", |it| {
+    cluster.during("automatic comparison", |cluster| {
         assert_eq!(
-            it.last_comparison(it.leader),
-            it.requested,
+            cluster.last_comparison(cluster.leader),
+            cluster.requested,
             "the comparison has ended before its measurement"
         );
-        if !until(25, || it.last_comparison(it.leader) > it.requested) {
+        if !until(25, || {
+            cluster.last_comparison(cluster.leader) > cluster.requested
+        }) {
             println!("no automatic comparison within 25 s");
         }
     })
@@ -89,10 +91,10 @@ fn installation(cluster: &mut Cluster, follower: usize) {
     cluster.ask(cluster.leader, "pause");
     let index = cluster.ask(cluster.leader, "compact");
     sleep(Duration::from_secs(2));
-    cluster.during("installation", |it| {
-        it.ask(follower, "reconnect");
+    cluster.during("installation", |cluster| {
+        cluster.ask(follower, "reconnect");
         assert!(
-            until(120, || it.ask(follower, "applied") >= index),
+            until(120, || cluster.ask(follower, "applied") >= index),
             "the follower has not caught up"
         );
     });

@@ -113,7 +113,10 @@ fn start<M: Map>(args: &[String]) -> Replicated<State<M>> {
             .with_writer(std::io::stderr)
             .init();
     }
-    let addresses: Vec<SocketAddr> = args[3..].iter().map(|it| it.parse().unwrap()).collect();
+    let addresses: Vec<SocketAddr> = args[3..]
+        .iter()
+        .map(|argument| argument.parse().unwrap())
+        .collect();
     let member: usize = args[0].parse().unwrap();
     let mut settings = Settings::new(
         "big",
@@ -124,7 +127,7 @@ fn start<M: Map>(args: &[String]) -> Replicated<State<M>> {
     .with_start(Start::Auto);
     settings.peers = (1..)
         .map(NodeId)
-        .zip(addresses.iter().map(|&it| it.into()))
+        .zip(addresses.iter().map(|&address| address.into()))
         .collect();
     // No snapshot or comparison may disturb the measurement of another.
     settings.max_log = 256 << 20;
@@ -150,7 +153,7 @@ pub(crate) fn run<M: Map>(args: &[String]) {
                 0
             }
             "add-address" => node.propose(Command::AddAddress).map(|()| 0).unwrap(),
-            "read" => node.read(|it| it.objects.count() as u64).unwrap(),
+            "read" => node.read(|state| state.objects.count() as u64).unwrap(),
             "write" => {
                 IS_WRITING.store(true, Relaxed);
                 let node = node.clone();
@@ -168,7 +171,7 @@ pub(crate) fn run<M: Map>(args: &[String]) {
                     comparison
                         .members
                         .iter()
-                        .all(|it| it.result == Compared::Equal),
+                        .all(|member| member.result == Compared::Equal),
                     "{comparison:?}"
                 );
                 comparison.index.0
@@ -180,8 +183,8 @@ pub(crate) fn run<M: Map>(args: &[String]) {
             "comparison-index" => node
                 .latest()
                 .log
-                .and_then(|it| it.comparison)
-                .map_or(0, |it| it.index.0),
+                .and_then(|log| log.comparison)
+                .map_or(0, |comparison| comparison.index.0),
             _ => panic!("unknown order: {order}"),
         };
         println!("{reply}");

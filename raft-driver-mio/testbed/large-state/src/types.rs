@@ -147,7 +147,7 @@ const TABLE: [Row; 18] = {
         (|a, _| Value::ImblSet((a..a + 20).collect()), Never, Never),
         (|a, b| Value::SmallVec([a, b].into()), Never, Never),
         (|a, b| Value::IndexMap([("z".into(), a), ("a".into(), b)].into()), Never, Never),
-        (|a, _| Value::HashMap((0..20).map(|it| (it.to_string(), a)).collect()), Never, Never),
+        (|a, _| Value::HashMap((0..20).map(|key| (key.to_string(), a)).collect()), Never, Never),
     ]
 };
 
@@ -158,7 +158,7 @@ fn cases() -> impl Iterator<Item = (Placed, [bool; 2])> {
             let value = place(make(1, 200));
             // Shown if the case fails.
             println!("{value:?}");
-            let is_refused = [command, image].map(|it| it.includes(&value));
+            let is_refused = [command, image].map(|refusal| refusal.includes(&value));
             (value, is_refused)
         })
     })
@@ -253,7 +253,9 @@ fn a_command_survives_or_is_refused_with_its_field() {
         } else {
             let (mut replica, mut session) = open(Holder::default());
             session.submit(Some(value.clone()));
-            session.request().map(|it| apply(&mut replica, &it));
+            session
+                .request()
+                .map(|request| apply(&mut replica, &request));
             assert_eq!(replica.state().held, Some(value));
         }
     }
@@ -265,7 +267,7 @@ fn a_state_survives_or_is_refused_with_its_field() {
         let restored = restart(&open(holding(&value)).0);
         assert_eq!(restored.is_none(), is_refused, "{value:?}");
         assert!(
-            restored.is_none_or(|it| *it.state() == holding(&value)),
+            restored.is_none_or(|replica| *replica.state() == holding(&value)),
             "{value:?}"
         );
     }
@@ -383,13 +385,18 @@ fn empty_json_values_differ_except_for_earlier_releases() {
         json!([]),
         json!({}),
     ];
-    for wrap in [|it| it, |it| json!([it]), |it| json!({ "key": it })] {
-        let states = values.clone().map(|it| Holder {
-            held: Some(PLACES[0](Value::Json(Some(wrap(it))))),
+    for wrap in [
+        |value| value,
+        |value| json!([value]),
+        |value| json!({ "key": value }),
+    ] {
+        let states = values.clone().map(|value| Holder {
+            held: Some(PLACES[0](Value::Json(Some(wrap(value))))),
             ballast: Vec::new(),
         });
-        let distinct =
-            |hashing| BTreeSet::from_iter(states.iter().map(|it| fingerprint(it, hashing))).len();
+        let distinct = |hashing| {
+            BTreeSet::from_iter(states.iter().map(|state| fingerprint(state, hashing))).len()
+        };
         assert_eq!(distinct(Hashing::Ordered), values.len());
         assert_eq!(distinct(Hashing::Bitwise), 1);
     }

@@ -56,12 +56,14 @@ fn failure(node: &Node, error: CommandError) -> (StatusCode, String) {
 
 async fn visit(State(node): State<Node>, Path(page): Path<String>) -> Response {
     let count = node.propose_async(Command::Visit { page }).await;
-    Ok(count.map_err(|it| failure(&node, it))?.to_string())
+    Ok(count.map_err(|error| failure(&node, error))?.to_string())
 }
 
 async fn count(State(node): State<Node>, Path(page): Path<String>) -> Response {
-    let count = node.read_async(|it| it.pages.get(&page).copied()).await;
-    let count = count.map_err(|it| failure(&node, CommandError::Refused(it)))?;
+    let count = node
+        .read_async(|visits| visits.pages.get(&page).copied())
+        .await;
+    let count = count.map_err(|refusal| failure(&node, CommandError::Refused(refusal)))?;
     Ok(count.unwrap_or(0).to_string())
 }
 

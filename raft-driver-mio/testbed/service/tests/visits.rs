@@ -11,8 +11,12 @@ use crate::processes::{NODES, Service, stop};
 /// Waits for `N` backups of node 1, and returns them by date.
 fn backups<const N: usize>(folder: &Path) -> [PathBuf; N] {
     wait_for("the backups exist", || {
-        let mut paths = Vec::from_iter(fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()));
-        paths.retain(|it| it.to_string_lossy().ends_with("Z-1.backup"));
+        let mut paths = Vec::from_iter(
+            fs::read_dir(folder)
+                .unwrap()
+                .map(|entry| entry.unwrap().path()),
+        );
+        paths.retain(|path| path.to_string_lossy().ends_with("Z-1.backup"));
         paths.sort();
         paths.try_into().ok()
     })
@@ -23,7 +27,7 @@ fn the_manual_shows_the_tested_code() {
     let chapter = include_str!("../../../docs/manual/service.md");
     let code = include_str!("../examples/visits.rs");
     let blocks = chapter.split("```");
-    let blocks = Vec::from_iter(blocks.filter_map(|it| it.strip_prefix("rust,ignore\n")));
+    let blocks = Vec::from_iter(blocks.filter_map(|block| block.strip_prefix("rust,ignore\n")));
     assert!(!blocks.is_empty());
     let words = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
     for block in blocks {

@@ -57,7 +57,10 @@ pub fn random() -> u64 {
 
 /// Suspends this thread until `file` is readable, or `timeout` has passed.
 pub fn sleep(file: OwnedFd, timeout: Option<Duration>) {
-    let (me, until) = (shuttle::current::me(), timeout.map(|it| now() + it));
+    let (me, until) = (
+        shuttle::current::me(),
+        timeout.map(|timeout| now() + timeout),
+    );
     with_run(|run| (run.sleepers).insert(me, (file, until.unwrap_or(Duration::MAX))));
     shuttle::thread::yield_now();
     with_run(|run| run.sleepers.remove(&me));

@@ -138,7 +138,7 @@ impl History {
         for event in self.events.lock().expect("no panic").iter() {
             let is_right = match &event.outcome {
                 Outcome::Wrote(command, result) => {
-                    let runs = applied.iter().filter(|(_, it)| it == command);
+                    let runs = applied.iter().filter(|(_, applied)| applied == command);
                     let indexes: Vec<u64> = runs.map(|(index, _)| *index).collect();
                     match result {
                         Ok(index) => indexes == [*index] && *index > event.known,

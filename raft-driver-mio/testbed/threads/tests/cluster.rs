@@ -59,7 +59,8 @@ impl Cluster {
         let start = |(id, socket): (NodeId, &UdpSocket)| {
             let (socket, dir) = (socket.try_clone().expect("a socket"), self.dir.path());
             let mut settings = Settings::new("test", id, socket, dir.join(id.to_string()));
-            let peers = all().map(|(id, it)| (id, it.local_addr().expect("an address").into()));
+            let peers =
+                all().map(|(id, socket)| (id, socket.local_addr().expect("an address").into()));
             settings.peers = peers.collect();
             settings.alone = self.sockets.len() == 1;
             // Creating the user's key would draw from the seed, and only in the first run.

@@ -105,7 +105,7 @@ impl Member {
     /// Returns the rest of the next line with this beginning.
     fn expect(&self, prefix: &str) -> String {
         let mut lines = std::iter::from_fn(|| self.output.next());
-        let rest = lines.find_map(|it| Some(it.strip_prefix(prefix)?.to_owned()));
+        let rest = lines.find_map(|line| Some(line.strip_prefix(prefix)?.to_owned()));
         rest.expect(prefix)
     }
 
@@ -131,8 +131,10 @@ pub fn copy_folder(from: &Path, to: &Path) {
 /// Sends the bad command while a client writes on each member. Returns the acknowledged texts.
 fn run_into<S: Texts>(bad: &str, root: &Path) -> Vec<String> {
     let members = ["1", "2", "3"].map(|id| Member::spawn::<S>(id, &root.join(id)));
-    for address in members.each_ref().map(|it| it.expect("address ")) {
-        members.iter().for_each(|it| it.process.tell(&address));
+    for address in members.each_ref().map(|member| member.expect("address ")) {
+        members
+            .iter()
+            .for_each(|member| member.process.tell(&address));
     }
     for member in &members {
         member.expect("acknowledged ");
@@ -142,11 +144,13 @@ fn run_into<S: Texts>(bad: &str, root: &Path) -> Vec<String> {
     }
     members[0].process.tell(bad);
     // The last member may never learn that the entry is committed.
-    let has_failed = |member: &&Member| member.output.text().lines().any(|it| it == "failing");
+    let has_failed = |member: &&Member| member.output.text().lines().any(|line| line == "failing");
     wait_until("a majority has failed", || {
         members.iter().filter(has_failed).count() >= 2
     });
-    members.map(|it| it.finish("acknowledged ")).concat()
+    members
+        .map(|member| member.finish("acknowledged "))
+        .concat()
 }
 
 pub fn assert_nothing_is_lost<S: Texts>(bad: &str) {
@@ -188,7 +192,7 @@ pub fn assert_nothing_is_lost<S: Texts>(bad: &str) {
     assert!(distinct.contains("afterwards") && !distinct.contains(bad));
     let lost: Vec<_> = acknowledged
         .iter()
-        .filter(|it| !distinct.contains(it.as_str()))
+        .filter(|key| !distinct.contains(key.as_str()))
         .collect();
     assert!(lost.is_empty(), "{lost:?}");
     S::check_backup(&path("backup"), &texts[..texts.len() - 1]);

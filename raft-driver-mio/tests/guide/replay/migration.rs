@@ -23,11 +23,16 @@ fn the_trial_finds_a_migration_that_panics_or_is_wrong() {
     let trial = |text: &str| {
         node.propose(vec![text.to_owned()]).unwrap();
         let scratch = directory();
-        let [backup, data] = ["backup", "data"].map(|it| scratch.path().join(it));
+        let [backup, data] = ["backup", "data"].map(|name| scratch.path().join(name));
         node.backup(&backup).unwrap();
-        let is_migrated = |notes: &New| notes.0.iter().all(|it| it.starts_with(char::is_uppercase));
+        let is_migrated = |notes: &New| {
+            notes
+                .0
+                .iter()
+                .all(|note| note.starts_with(char::is_uppercase))
+        };
         try_activation(&backup, &data, New::default(), Vec::new(), is_migrated)
-            .map_err(|it| it.to_string())
+            .map_err(|error| error.to_string())
     };
     assert_eq!(trial("a"), Ok(()));
     assert_eq!(trial("1").unwrap_err(), "wrong data");
@@ -48,7 +53,7 @@ fn fail_to_migrate(dir: &Path, after_activation: impl FnOnce(&Replicated<New>)) 
 #[test]
 fn a_replay_with_the_old_code_leads_back_to_the_old_binary() {
     let dir = directory();
-    let [copy, backup, new] = ["copy", "backup", "new"].map(|it| dir.path().join(it));
+    let [copy, backup, new] = ["copy", "backup", "new"].map(|name| dir.path().join(name));
     fail_to_migrate(&copy, |_| ());
     let history = History::open(&copy).unwrap();
     let mut replay = history.replay_from_start(<Notes>::default()).unwrap();
@@ -62,7 +67,7 @@ fn a_replay_with_the_old_code_leads_back_to_the_old_binary() {
 
     let node = restore(settings(&new), <Notes>::default(), backup).unwrap();
     finish(&node, &new, ["c"]);
-    assert_eq!(node.peek(|it| it.0.clone()), ["a", "", "c"]);
+    assert_eq!(node.peek(|notes| notes.0.clone()), ["a", "", "c"]);
     assert_eq!(node.version(), 1);
 }
 

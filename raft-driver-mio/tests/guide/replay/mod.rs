@@ -65,7 +65,7 @@ impl<const BINARY: u8> StateMachine for Notes<BINARY> {
     }
 
     fn alarm(&self) -> Option<(std::time::Duration, Vec<String>)> {
-        if self.0.iter().any(|it| it == "alarm") {
+        if self.0.iter().any(|note| note == "alarm") {
             fail_on("panic");
         }
         None
@@ -154,7 +154,10 @@ fn finish<const N: usize>(node: &Replicated<Notes>, dir: &Path, texts: [&str; N]
     let history = History::open(dir).unwrap();
     texts.map(|text| {
         let mut entries = history.entries::<Notes>().map(Result::unwrap);
-        entries.find(|it| it.commands == [[text]]).unwrap().index
+        entries
+            .find(|entry| entry.commands == [[text]])
+            .unwrap()
+            .index
     })
 }
 

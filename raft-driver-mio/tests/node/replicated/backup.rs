@@ -18,7 +18,7 @@ fn with_cluster_id(hosts: &Cluster) -> Replicated<Visits> {
     crate::common::wait_until("the cluster has its id", || {
         member.backup(&path).expect("a backup");
         let backup = fs::read(&path).expect("a file");
-        backup.windows(7).any(|it| it == b"cluster")
+        backup.windows(7).any(|window| window == b"cluster")
     });
     member
 }
@@ -121,7 +121,7 @@ fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
     let error = bootstrap(&whole, true).expect_err("it joins");
     let conflict = SettingsError::Conflict(Conflict::BackupWithoutBootstrap);
     assert!(
-        matches!(&error, StartError::Settings(it) if *it == conflict),
+        matches!(&error, StartError::Settings(found) if *found == conflict),
         "{error}"
     );
     assert_eq!(
@@ -145,7 +145,7 @@ fn each_cluster_from_one_backup_begins_above_the_terms_of_the_one_before() {
         crate::common::wait_until("the clock has passed the term", || {
             std::time::UNIX_EPOCH
                 .elapsed()
-                .is_ok_and(|it| it.as_millis() > last.0.into())
+                .is_ok_and(|now| now.as_millis() > last.0.into())
         });
         let new = hosts(1);
         let member =
@@ -236,7 +236,7 @@ fn a_backup_to_a_symbolic_link_writes_its_target_and_keeps_the_link() {
         let new = hosts(1);
         let settings = new.members[0].settings(true);
         let restored = restore(settings, Visits::default(), path("disk/backup")).expect("a member");
-        assert_eq!(restored.read(|it| it.0["home"]), Ok(count));
+        assert_eq!(restored.read(|visits| visits.0["home"]), Ok(count));
     }
     for link in ["unmounted", "cycle"] {
         member.backup(path(link)).expect_err(link);

@@ -40,7 +40,7 @@ fn replicate_large_commands(first_host: &str) {
                 let peers = member.latest().peers;
                 peers
                     .iter()
-                    .any(|it| it.id != NodeId(3) && it.carrier == carrier)
+                    .any(|peer| peer.id != NodeId(3) && peer.carrier == carrier)
             })
         });
         for (count, member) in (1..=4).zip(members.iter().cycle()) {

@@ -148,7 +148,7 @@ fn a_hang_and_a_fatal_error_are_logged_with_their_entry() {
     let mut process = command.spawn().expect("it runs");
     let log = Lines::of(process.stderr.take().expect("a pipe"));
     let busy = log.find(&["WARN", "state_machine_busy", "call=\"apply\""]);
-    let entry = busy.split(' ').find_map(|it| it.strip_prefix("entry="));
+    let entry = busy.split(' ').find_map(|word| word.strip_prefix("entry="));
     writeln!(process.stdin.take().expect("a pipe")).expect("a reader");
     let error = format!("at entry {} (a planted bug)", entry.expect("an entry"));
     log.find(&["ERROR", "node_failed", &error]);

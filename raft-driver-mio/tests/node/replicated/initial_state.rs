@@ -113,7 +113,9 @@ fn the_version_rises_without_a_command_when_the_last_member_is_upgraded() {
     stop(&old);
     let new = start::<2>(&cluster.members[2], false, &[]);
     wait_until("version 2", || {
-        [&first, &second, &new].iter().all(|it| it.version() == 2)
+        [&first, &second, &new]
+            .iter()
+            .all(|node| node.version() == 2)
     });
     assert_eq!(second.propose(5), Ok(2));
     assert_eq!(jobs(&new), [1, 3, 10], "the replay keeps the old meaning");

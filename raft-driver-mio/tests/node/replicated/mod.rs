@@ -76,7 +76,7 @@ fn a_propose_that_has_timed_out_does_not_run_when_its_member_returns_in_ci() {
         member.propose("first".to_owned()).expect("a result");
     }
     // A leader would put the command into its own log.
-    members.sort_by_key(|it| it.latest().leader == Some(it.id()));
+    members.sort_by_key(|node| node.latest().leader == Some(node.id()));
     let cut_off = &members[0];
     cut_off.isolate(true).expect("a running node");
     assert_eq!(
@@ -115,7 +115,7 @@ fn the_library_has_metrics_until_the_member_stops() {
         value("log_applied_index") >= Some(applied)
     });
     assert_eq!(value("hook_failures_total"), None);
-    let calls = || ["calls_waiting", "calls_abandoned_total"].map(|it| value(it).expect(it));
+    let calls = || ["calls_waiting", "calls_abandoned_total"].map(|name| value(name).expect(name));
     assert_eq!(calls(), [0, 0]);
     let stall = Stall::after_next_entry(&member);
     let _first = member.try_propose("home".to_owned()).expect("free space");
@@ -281,7 +281,7 @@ fn a_panic_stops_the_member_and_keeps_the_command() {
     assert!(picky.propose("poison".to_owned()).is_err());
     let error = picky.failure().expect("a cause").to_string();
     assert_eq!(
-        picky.join().map_err(|it| it.to_string()),
+        picky.join().map_err(|error| error.to_string()),
         Err(error.clone())
     );
     assert!(Refusal::Stopped.to_string().contains("Handle::failure"));

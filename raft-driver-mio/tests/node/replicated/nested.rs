@@ -33,7 +33,7 @@ where
     assert!(matches!(backup, Err(BackupError::Refused(Refusal::Nested))));
     let addition = member.add_voter(raft_driver_mio::NodeId(9), member.local_address().into());
     assert_eq!(
-        addition.wait(PATIENCE).map_err(|it| it.to_string()),
+        addition.wait(PATIENCE).map_err(|error| error.to_string()),
         Err(Refusal::Nested.to_string())
     );
     let never = raft_driver_mio::LogIndex(u64::MAX);

@@ -94,7 +94,7 @@ fn start(
             permits: permits.into(),
         };
         replicate(cluster.members[index].settings(first_start), state)
-            .map(|it| (it, permit, has_begun))
+            .map(|node| (node, permit, has_begun))
     })
 }
 
@@ -164,6 +164,6 @@ fn commits_that_have_queued_up_are_applied_together() {
         wait_until("the commit arrives", || commit() >= Some(other.applied()));
     }
     drop(permit);
-    let batches = busy.read(|it| it.batches.lock().expect("no panic").len());
+    let batches = busy.read(|state| state.batches.lock().expect("no panic").len());
     assert!(batches.expect("a leader") < COMMITS);
 }

@@ -93,9 +93,9 @@ fn main() -> Result<()> {
     println!("|--:|---|--:|--:|");
     for in_flight in [1, 64, 4_096] {
         let tunings = theirs::Tuning::candidates(in_flight).into_iter();
-        let theirs = tunings.flat_map(|it| [Side::OneThread(it), Side::AllCores(it)]);
+        let theirs = tunings.flat_map(|tuning| [Side::OneThread(tuning), Side::AllCores(tuning)]);
         let sides = std::iter::once(Side::Ours).chain(theirs);
-        let mut rows: Vec<_> = sides.map(|it| (it, Vec::new())).collect();
+        let mut rows: Vec<_> = sides.map(|side| (side, Vec::new())).collect();
         // The sides take turns, so that a change in the machine's speed affects them all.
         for _ in 0..TURNS {
             for (side, samples) in &mut rows {
@@ -103,8 +103,8 @@ fn main() -> Result<()> {
             }
         }
         for (side, samples) in rows {
-            let rate = median(&samples, |it| it.per_second);
-            let cpu = median(&samples, |it| it.cpu_micros);
+            let rate = median(&samples, |sample| sample.per_second);
+            let cpu = median(&samples, |sample| sample.cpu_micros);
             println!("| {in_flight} | {} | {rate:.0} | {cpu:.2} |", side.name());
         }
     }

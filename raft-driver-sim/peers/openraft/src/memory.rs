@@ -47,10 +47,10 @@ impl Dir for Memory {
         let files = self.0.lock().unwrap();
         let names = files
             .keys()
-            .map(|it| it.rsplit_once('/').unwrap_or(("", it)));
+            .map(|path| path.rsplit_once('/').unwrap_or(("", path)));
         Ok(names
-            .filter(|it| it.0 == folder)
-            .map(|it| it.1.into())
+            .filter(|path| path.0 == folder)
+            .map(|path| path.1.into())
             .collect())
     }
 

@@ -38,7 +38,7 @@ struct Stored {
 impl Stored {
     /// The number of entries before this index.
     fn before(&self, index: u64) -> usize {
-        let first = self.entries.front().map_or(0, |it| it.log_id.index());
+        let first = self.entries.front().map_or(0, |entry| entry.log_id.index());
         self.entries.len().min(index.saturating_sub(first) as usize)
     }
 }
@@ -78,7 +78,7 @@ impl RaftLogStorage<Types> for Log {
         let log = self.0.lock().unwrap();
         Ok(LogState {
             last_purged_log_id: log.purged,
-            last_log_id: log.entries.back().map(|it| it.log_id).or(log.purged),
+            last_log_id: log.entries.back().map(|entry| entry.log_id).or(log.purged),
         })
     }
 
@@ -103,7 +103,7 @@ impl RaftLogStorage<Types> for Log {
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<Types>>) -> io::Result<()> {
         let mut log = self.0.lock().unwrap();
-        let kept = last.map_or(0, |it| log.before(it.index() + 1));
+        let kept = last.map_or(0, |id| log.before(id.index() + 1));
         log.entries.truncate(kept);
         Ok(())
     }
@@ -241,7 +241,7 @@ impl Tuning {
     pub(crate) fn candidates(in_flight: u64) -> Vec<Tuning> {
         // Its own benchmark sends 1,024 entries in a message, and our side up to 4,096.
         let limits = [1_024, 4_096].into_iter();
-        let limits = limits.filter(|it| *it <= in_flight.max(1_024));
+        let limits = limits.filter(|limit| *limit <= in_flight.max(1_024));
         let tunings = limits.flat_map(|entries_per_message| {
             [1, 16, 64, 256, 1_024, 4_096].map(|commands_per_call| Tuning {
                 commands_per_call,
@@ -249,7 +249,7 @@ impl Tuning {
             })
         });
         tunings
-            .filter(|it| it.commands_per_call <= in_flight)
+            .filter(|tuning| tuning.commands_per_call <= in_flight)
             .collect()
     }
 }

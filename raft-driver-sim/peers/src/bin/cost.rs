@@ -15,7 +15,7 @@ fn main() -> ExitCode {
         [] | [_] => {
             let chosen: Vec<_> = ours::UNITS
                 .iter()
-                .filter(|(unit, _)| arguments.iter().all(|it| it == unit))
+                .filter(|(unit, _)| arguments.iter().all(|argument| argument == unit))
                 .collect();
             if chosen.is_empty() {
                 return usage();

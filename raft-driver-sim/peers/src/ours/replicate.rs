@@ -75,7 +75,10 @@ pub(crate) fn replicate(batch: u64, count: u64) {
         }
         proposed += batch;
         if proposed % COMPACT_AFTER < batch {
-            cluster.replicas.iter_mut().for_each(|it| it.node.compact());
+            cluster
+                .replicas
+                .iter_mut()
+                .for_each(|replica| replica.node.compact());
         }
         cluster.run(LEADER);
     }
@@ -103,13 +106,13 @@ impl Cluster {
             }
         };
         let mut cluster = Cluster {
-            replicas: voters.iter().map(|it| restore(it.0)).collect(),
+            replicas: voters.iter().map(|id| restore(id.0)).collect(),
             queue: VecDeque::new(),
             now: Duration::ZERO,
         };
         while cluster.replicas[0].node.state().leader().is_none() {
             cluster.now += Options::default().heartbeat_interval;
-            voters.iter().rev().for_each(|it| cluster.run(it.0));
+            voters.iter().rev().for_each(|id| cluster.run(id.0));
         }
         cluster
     }

@@ -126,7 +126,9 @@ impl Cluster {
         }
         // `Message` is not `Ord`, so its hash gives the order.
         let hasher = BuildHasherDefault::<DefaultHasher>::new();
-        world.network.sort_by_cached_key(|it| hasher.hash_one(it));
+        world
+            .network
+            .sort_by_cached_key(|message| hasher.hash_one(message));
         world.network.dedup();
     }
 }
@@ -178,8 +180,10 @@ impl Model for Cluster {
     /// Heartbeat rounds and pre-vote nonces need bounds too, because both grow without limit within one term.
     fn within_boundary(&self, world: &World) -> bool {
         let mut states = world.hosts.iter().map(|host| host.raft.state());
-        states.all(|it| {
-            it.current_term().0 <= self.terms && it.round().0 <= 1 && it.pre_vote_nonce() <= 1
+        states.all(|state| {
+            state.current_term().0 <= self.terms
+                && state.round().0 <= 1
+                && state.pre_vote_nonce() <= 1
         })
     }
 

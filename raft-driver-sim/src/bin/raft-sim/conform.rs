@@ -27,7 +27,7 @@ pub(crate) fn conform(arguments: &Arguments) -> ExitCode {
         None => seeds
             .map(run)
             .collect::<Result<Vec<Counts>, Violation>>()
-            .map(|it| summarize(&it)),
+            .map(|counts| summarize(&counts)),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -42,16 +42,21 @@ fn summarize(runs: &[Counts]) {
     let sum = |count: fn(&Counts) -> u64| runs.iter().map(count).sum::<u64>();
     say!(
         "{} steps of the core conform, as {} actions: {} elections, {} commits, {} membership changes, {} installed snapshots, {} restarts",
-        sum(|it| it.steps),
-        sum(|it| it.actions),
-        sum(|it| it.elections),
-        sum(|it| it.commits),
-        sum(|it| it.changes),
-        sum(|it| it.snapshots),
-        sum(|it| it.restarts),
+        sum(|counts| counts.steps),
+        sum(|counts| counts.actions),
+        sum(|counts| counts.elections),
+        sum(|counts| counts.commits),
+        sum(|counts| counts.changes),
+        sum(|counts| counts.snapshots),
+        sum(|counts| counts.restarts),
     );
     say!(
         "{} of these steps are in runs that had changes, snapshots and restarts",
-        sum(|it| it.steps * it.changes.min(it.snapshots).min(it.restarts).min(1))
+        sum(|counts| counts.steps
+            * counts
+                .changes
+                .min(counts.snapshots)
+                .min(counts.restarts)
+                .min(1))
     );
 }

@@ -125,7 +125,7 @@ impl Campaign {
         let share = |time: &Duration| time.div_duration_f64(self.totals.simulated);
         let checked = self.totals.checked.iter();
         checked
-            .map(|(it, time)| (format!("{it:?}"), share(time)))
+            .map(|(promise, time)| (format!("{promise:?}"), share(time)))
             .collect()
     }
 
@@ -136,7 +136,12 @@ impl Campaign {
                 100.0 * share
             );
         }
-        for (cause, uses) in self.totals.exemptions.iter().filter(|it| *it.1 > 0) {
+        for (cause, uses) in self
+            .totals
+            .exemptions
+            .iter()
+            .filter(|exemption| *exemption.1 > 0)
+        {
             let runs = self.exempted_runs[cause];
             say!("the exemption {cause} was used in {runs} of the runs, for a total of {uses}");
         }
@@ -225,7 +230,7 @@ impl Campaign {
 
 fn traced(trace: bool, run: impl FnOnce(Option<&mut dyn Observer>) -> Outcome) -> Outcome {
     let mut trace = trace.then(|| Trace::new(io::BufWriter::new(io::stderr().lock())));
-    run(trace.as_mut().map(|it| it as _))
+    run(trace.as_mut().map(|trace| trace as _))
 }
 
 fn shrink(mode: Mode, seed: u64, file: &Path) -> Result<(), String> {

@@ -76,7 +76,10 @@ impl Members {
     pub(crate) fn run(&self, seed: u64, threads: usize, as_json: bool) -> Result<ExitCode, String> {
         let searches = self.searches(seed)?;
         let outcomes = run_all(&searches, threads);
-        let failures: Vec<_> = outcomes.iter().filter_map(|it| it.as_ref().err()).collect();
+        let failures: Vec<_> = outcomes
+            .iter()
+            .filter_map(|result| result.as_ref().err())
+            .collect();
         failures.iter().for_each(|failure| explain(failure));
         if as_json {
             let scenarios: Vec<_> = searches.iter().zip(&outcomes).map(to_json).collect();
@@ -131,7 +134,8 @@ fn run_all(searches: &[Search], threads: usize) -> Vec<Outcome> {
     };
     let mut outcomes: Vec<_> = thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-        let join = |it: thread::ScopedJoinHandle<'_, _>| it.join().expect("a run catches panics");
+        let join =
+            |thread: thread::ScopedJoinHandle<'_, _>| thread.join().expect("a run catches panics");
         workers.into_iter().flat_map::<Vec<_>, _>(join).collect()
     });
     outcomes.sort_by_key(|(index, _)| *index);
@@ -149,11 +153,11 @@ fn summary(search: &Search, outcome: &Outcome) -> String {
 fn to_json((search, outcome): (&Search, &Outcome)) -> serde_json::Value {
     let name = search.scenario();
     match outcome {
-        Ok(it) => {
-            json!({ "name": name, "points": it.points, "runs": it.runs, "faults": it.faults })
+        Ok(report) => {
+            json!({ "name": name, "points": report.points, "runs": report.runs, "faults": report.faults })
         }
-        Err(it) => {
-            json!({ "name": name, "violation": it.explanation, "replay": it.recording.header.command })
+        Err(failure) => {
+            json!({ "name": name, "violation": failure.explanation, "replay": failure.recording.header.command })
         }
     }
 }

@@ -128,11 +128,23 @@ mod tests {
             step(&mut applied);
             applied.error.is_some()
         };
-        assert!(!errs(|it| it.apply(1, LogIndex(1), &entry(None))));
-        assert!(errs(|it| it.apply(1, LogIndex(2), &entry(Some(10)))));
-        assert!(errs(|it| it.apply(1, LogIndex(1), &entry(Some(10)))));
-        assert!(errs(|it| it.apply(0, LogIndex(3), &entry(Some(20)))));
-        assert!(!errs(|it| it.load(1, LogIndex(3))));
-        assert!(errs(|it| it.load(1, LogIndex(4))));
+        assert!(!errs(|applied| applied.apply(1, LogIndex(1), &entry(None))));
+        assert!(errs(|applied| applied.apply(
+            1,
+            LogIndex(2),
+            &entry(Some(10))
+        )));
+        assert!(errs(|applied| applied.apply(
+            1,
+            LogIndex(1),
+            &entry(Some(10))
+        )));
+        assert!(errs(|applied| applied.apply(
+            0,
+            LogIndex(3),
+            &entry(Some(20))
+        )));
+        assert!(!errs(|applied| applied.load(1, LogIndex(3))));
+        assert!(errs(|applied| applied.load(1, LogIndex(4))));
     }
 }

@@ -157,7 +157,7 @@ impl<'a> Service<'a> {
 
     /// Waits until these clerks are done.
     pub(super) fn wait_for(&mut self, clerks: &[usize], most: Duration) -> Result<(), String> {
-        let done = |it: &Self| clerks.iter().all(|clerk| it.is_done(*clerk));
+        let done = |service: &Self| clerks.iter().all(|clerk| service.is_done(*clerk));
         if self.run(most, done)? {
             Ok(())
         } else {
@@ -234,23 +234,23 @@ impl<'a> Service<'a> {
     /// Starts the clerk's next command, or retries the current one on another server.
     fn wake(&mut self, clerk: usize) {
         let now = self.cluster.now();
-        let it = &mut self.clerks[clerk];
-        match it.next.take() {
+        let caller = &mut self.clerks[clerk];
+        match caller.next.take() {
             Some(command) => {
-                let ticket = it.session.submit(command.clone());
-                it.running = Some((ticket, command, now));
+                let ticket = caller.session.submit(command.clone());
+                caller.running = Some((ticket, command, now));
             }
-            None => it.server_index += 1,
+            None => caller.server_index += 1,
         }
         self.ask(clerk);
     }
 
     fn ask(&mut self, clerk: usize) {
         self.set_alarm(clerk, RETRY_TIMEOUT);
-        let it = &mut self.clerks[clerk];
-        it.session.repeat();
-        if let Some(request) = it.session.request() {
-            let server = it.server();
+        let caller = &mut self.clerks[clerk];
+        caller.session.repeat();
+        if let Some(request) = caller.session.request() {
+            let server = caller.server();
             self.send(Event::Request { server, request });
         }
     }
@@ -268,7 +268,7 @@ impl<'a> Service<'a> {
             if let Some(clerk) = self
                 .clerks
                 .iter()
-                .position(|it| it.awaits(&outcome) && it.server() == server)
+                .position(|clerk| clerk.awaits(&outcome) && clerk.server() == server)
             {
                 self.send(Event::Response { clerk, outcome });
             }
@@ -276,20 +276,20 @@ impl<'a> Service<'a> {
     }
 
     fn receive(&mut self, clerk: usize, outcome: Outcome<String>) -> Result<(), String> {
-        let it = &mut self.clerks[clerk];
-        let opens = it.session.id().is_none();
-        it.session.receive(core::slice::from_ref(&outcome));
+        let caller = &mut self.clerks[clerk];
+        let opens = caller.session.id().is_none();
+        caller.session.receive(core::slice::from_ref(&outcome));
         if let Outcome::Answered {
             session, number, ..
         } = outcome
-            && let Some(answer) = it
+            && let Some(answer) = caller
                 .running
                 .as_ref()
-                .and_then(|(ticket, ..)| it.session.answer(*ticket))
-            && let Some((_, input, called)) = it.running.take()
+                .and_then(|(ticket, ..)| caller.session.answer(*ticket))
+            && let Some((_, input, called)) = caller.running.take()
         {
-            it.result = answer.map_err(|error| error.to_string())?;
-            let answer = Some((it.result.clone(), self.cluster.now()));
+            caller.result = answer.map_err(|error| error.to_string())?;
+            let answer = Some((caller.result.clone(), self.cluster.now()));
             self.history.insert(
                 self.places[&(session, number)],
                 Operation {
@@ -308,11 +308,11 @@ impl<'a> Service<'a> {
 
     /// A clerk with a script runs its next command.
     fn advance_script(&mut self, clerk: usize) -> Result<(), String> {
-        let it = &mut self.clerks[clerk];
-        it.alarm += 1;
-        if let Some(script) = &mut it.script {
-            it.next = script(&it.result, &mut self.random)?;
-            if it.next.is_some() {
+        let caller = &mut self.clerks[clerk];
+        caller.alarm += 1;
+        if let Some(script) = &mut caller.script {
+            caller.next = script(&caller.result, &mut self.random)?;
+            if caller.next.is_some() {
                 self.set_alarm(clerk, self.think_time);
             }
         }

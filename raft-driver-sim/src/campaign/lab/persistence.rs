@@ -161,7 +161,10 @@ pub(super) fn churn<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> {
     for number in 1..=last {
         log.extend(lab.wait(number, 5, None)?);
     }
-    let lost = lab.acknowledged.iter().find(|it| !log.contains(it));
+    let lost = lab
+        .acknowledged
+        .iter()
+        .find(|command| !log.contains(command));
     lost.map_or(Ok(()), |command| {
         Err(format!("didn't find command {command}"))
     })

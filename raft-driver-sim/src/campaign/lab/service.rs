@@ -57,7 +57,7 @@ pub(super) fn run(
         &setup,
         seed,
         |_| Store::default(),
-        observer.map(|it| it as _),
+        observer.map(|observer| observer as _),
     )
     .expect("the lab's setup is valid");
     cluster.compare_by(|replica| {
@@ -89,8 +89,8 @@ pub(super) fn run(
         failure: failure.or_else(|| check(history.into_values().collect()).err()),
         time: cluster.now().since(Time::default()),
         peers: test.peers(),
-        rpcs: counts.clone().map(|it| it.requests).sum(),
-        bytes: counts.map(|it| it.bytes).sum(),
+        rpcs: counts.clone().map(|counts| counts.requests).sum(),
+        bytes: counts.map(|counts| counts.bytes).sum(),
         terms,
         leaders_lost,
         excess_terms: terms.saturating_sub(1 + leaders_lost),
@@ -160,7 +160,7 @@ fn generic(service: &mut Service<'_>, clients: u64, faults: &[FaultKind]) -> Res
                 let half: Vec<_> = servers
                     .iter()
                     .copied()
-                    .filter(|it| halves >> it.0 & 1 == 0)
+                    .filter(|server| halves >> server.0 & 1 == 0)
                     .collect();
                 service.cluster.partition(&half);
                 let more = service.random.below(200);

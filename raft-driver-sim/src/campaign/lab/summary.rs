@@ -99,7 +99,10 @@ impl Summary {
             seconds_to_leader: Distribution::of(elections.map(Duration::as_secs_f64)),
             terms: spread(|outcome| outcome.terms),
             excess_terms: spread(|outcome| outcome.excess_terms),
-            runs_with_excess_terms: outcomes.iter().filter(|o| o.excess_terms > 0).count(),
+            runs_with_excess_terms: outcomes
+                .iter()
+                .filter(|outcome| outcome.excess_terms > 0)
+                .count(),
             rpcs: spread(|outcome| outcome.rpcs),
             bytes: spread(|outcome| outcome.bytes),
             seconds: Distribution::of(outcomes.iter().map(|outcome| outcome.time.as_secs_f64())),

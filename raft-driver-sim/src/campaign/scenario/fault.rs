@@ -175,7 +175,7 @@ impl Fault {
             },
             Fault::Partition(groups) => {
                 let mut group =
-                    |group: &Vec<NodeId>| group.iter().filter_map(|n| rename(*n)).collect();
+                    |group: &Vec<NodeId>| group.iter().filter_map(|node| rename(*node)).collect();
                 Fault::Partition(groups.iter().map(&mut group).collect())
             }
             Fault::Links(links) => {

@@ -214,7 +214,8 @@ fn draw_node_options(
         }
     }
     if differ && usual.protocol == Protocol::Standard {
-        let mut timeouts: Vec<Duration> = all.iter().map(|o| o.election_timeout).collect();
+        let mut timeouts: Vec<Duration> =
+            all.iter().map(|options| options.election_timeout).collect();
         timeouts.sort_unstable();
         // A follower that cannot honour the lease accepts no entries, so with a log the lease must suit every node.
         let of_majority = timeouts[if log { 0 } else { (nodes - 1) / 2 }];

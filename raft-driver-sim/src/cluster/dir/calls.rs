@@ -49,8 +49,8 @@ impl Dir for SimDir {
         let volume = self.volume();
         let names = volume.names.keys().map(|name| split(name));
         Ok(names
-            .filter(|it| it.0 == folder)
-            .map(|it| it.1.to_owned())
+            .filter(|path| path.0 == folder)
+            .map(|path| path.1.to_owned())
             .collect())
     }
 
@@ -72,7 +72,11 @@ impl Dir for SimDir {
         let mut due: Vec<Renaming> = Vec::new();
         for index in (0..volume.unsynced.len()).rev() {
             let is_due = |name: &String| {
-                split(name).0 == folder || due.iter().flat_map(Renaming::names).any(|it| it == name)
+                split(name).0 == folder
+                    || due
+                        .iter()
+                        .flat_map(Renaming::names)
+                        .any(|renamed| renamed == name)
             };
             if volume.unsynced[index].names().any(is_due) {
                 due.push(volume.unsynced.remove(index));

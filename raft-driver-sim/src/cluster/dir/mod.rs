@@ -70,7 +70,9 @@ struct Renaming {
 
 impl Renaming {
     fn names(&self) -> impl Iterator<Item = &String> {
-        self.removed.iter().chain(self.added.iter().map(|it| &it.0))
+        self.removed
+            .iter()
+            .chain(self.added.iter().map(|file| &file.0))
     }
 
     fn apply(&self, names: &mut Names) {
@@ -102,7 +104,7 @@ impl Volume {
 
     /// The contents that have a name or are open.
     fn live(&self) -> impl Iterator<Item = &Content> {
-        self.contents.values().filter(|it| it.users > 0)
+        self.contents.values().filter(|content| content.users > 0)
     }
 
     fn used(&self) -> u64 {
@@ -198,10 +200,11 @@ impl Volume {
         let added = self
             .unsynced
             .iter()
-            .filter_map(|it| Some(&it.added.as_ref()?.1));
+            .filter_map(|renaming| Some(&renaming.added.as_ref()?.1));
         let named = added.chain(self.stable_names.values());
-        self.contents
-            .retain(|number, it| it.users > 0 || named.clone().any(|it| it == number));
+        self.contents.retain(|number, content| {
+            content.users > 0 || named.clone().any(|content| content == number)
+        });
     }
 }
 
@@ -235,7 +238,11 @@ impl SimDir {
     pub(crate) fn copy(&self) -> SimDir {
         let mut volume = self.volume().clone();
         for (number, content) in &mut volume.contents {
-            content.users = volume.names.values().filter(|it| *it == number).count();
+            content.users = volume
+                .names
+                .values()
+                .filter(|named| *named == number)
+                .count();
         }
         volume.fatal_call = None;
         let copy = SimDir(Arc::new(Mutex::new(volume)));
@@ -246,7 +253,10 @@ impl SimDir {
 
     /// Gives every file a new birth time, as `cp` does.
     pub(super) fn renew_birth_times(&self) {
-        self.volume().copies.iter_mut().for_each(|it| *it += 1);
+        self.volume()
+            .copies
+            .iter_mut()
+            .for_each(|count| *count += 1);
     }
 
     pub(super) fn was_copied(&self) -> bool {
@@ -402,12 +412,12 @@ impl SimDir {
     pub fn cut_power(&self, loses_all: bool) {
         let volume = &mut *self.volume();
         // A file system makes a removal durable before it reuses the blocks for another file.
-        let is_stable = |number: &u64| volume.stable_names.values().any(|it| it == number);
+        let is_stable = |number: &u64| volume.stable_names.values().any(|named| named == number);
         let removed = volume
             .contents
             .iter()
-            .filter(|(number, it)| it.users == 0 && is_stable(number));
-        let removed: u64 = removed.map(|(_, it)| it.length()).sum();
+            .filter(|(number, content)| content.users == 0 && is_stable(number));
+        let removed: u64 = removed.map(|(_, content)| content.length()).sum();
         let capacity = volume.capacity.min(volume.quota);
         let has_reused_inode = volume.contents.len() as u64 > volume.inodes;
         let is_reused = removed > capacity.saturating_sub(volume.used()) || has_reused_inode;
@@ -422,7 +432,7 @@ impl SimDir {
                 .all(|(end, _)| volume.stable_names.contains_key(&name[..end]))
         });
         for (number, content) in &mut volume.contents {
-            let count = |names: &Names| names.values().filter(|it| *it == number).count();
+            let count = |names: &Names| names.values().filter(|named| *named == number).count();
             content.users = content.users + count(&names) - count(&volume.names);
             content.cut_power((!loses_all).then_some(&mut volume.random));
         }

@@ -98,7 +98,7 @@ impl Fault {
             Some(Flow {
                 from: node(from)?,
                 to: node(to)?,
-                is_stream: CHANNELS.iter().position(|it| *it == channel)? == 1,
+                is_stream: CHANNELS.iter().position(|other| *other == channel)? == 1,
             })
         };
         Some(match text.split(':').collect::<Vec<_>>()[..] {
@@ -159,7 +159,10 @@ pub(super) type Injection = (usize, Fault);
 const NONE: &str = "none";
 
 pub(super) fn plan_text(plan: &[Injection]) -> String {
-    let parts: Vec<_> = plan.iter().map(|(at, it)| format!("{it}@{at}")).collect();
+    let parts: Vec<_> = plan
+        .iter()
+        .map(|(at, fault)| format!("{fault}@{at}"))
+        .collect();
     if parts.is_empty() {
         return NONE.to_owned();
     }

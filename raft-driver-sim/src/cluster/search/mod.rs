@@ -115,9 +115,9 @@ impl Search {
     ///
     /// There is no such scenario. The message lists the valid names.
     pub fn new(scenario: &str) -> Result<Search, String> {
-        let found = Search::all().find(|it| it.scenario() == scenario);
+        let found = Search::all().find(|search| search.scenario() == scenario);
         found.ok_or_else(|| {
-            let names: Vec<_> = Search::all().map(|it| it.scenario()).collect();
+            let names: Vec<_> = Search::all().map(|search| search.scenario()).collect();
             let names = names.join(", ");
             format!("there is no scenario {scenario:?}: choose one of {names}")
         })
@@ -125,7 +125,7 @@ impl Search {
 
     /// A search for each scenario. Those with hosts that move need the feature `wire`.
     pub fn all() -> impl Iterator<Item = Search> {
-        let is_built = |it: &&Scenario| !it.has_addresses || cfg!(feature = "wire");
+        let is_built = |scenario: &&Scenario| !scenario.has_addresses || cfg!(feature = "wire");
         SCENARIOS.iter().filter(is_built).map(|scenario| Search {
             scenario,
             seed: 1,
@@ -138,7 +138,8 @@ impl Search {
 
     /// The searches that work with any state in memory.
     pub(crate) fn for_applications() -> impl Iterator<Item = Search> {
-        Search::all().filter(|it| !it.scenario.has_database && !it.scenario.has_addresses)
+        Search::all()
+            .filter(|search| !search.scenario.has_database && !search.scenario.has_addresses)
     }
 
     /// The name of the scenario.
@@ -171,12 +172,12 @@ impl Search {
     /// There is no such kind. The message lists the valid names.
     pub fn only(self, kinds: &[impl AsRef<str>]) -> Result<Search, String> {
         let find = |name: &str| {
-            KINDS.into_iter().find(|it| *it == name).ok_or_else(|| {
+            KINDS.into_iter().find(|kind| *kind == name).ok_or_else(|| {
                 let names = KINDS.join(", ");
                 format!("there is no fault {name:?}: choose among {names}")
             })
         };
-        let kinds = kinds.iter().map(|it| find(it.as_ref()));
+        let kinds = kinds.iter().map(|name| find(name.as_ref()));
         let kinds = kinds.collect::<Result<_, _>>()?;
         Ok(Search { kinds, ..self })
     }
@@ -205,7 +206,7 @@ impl Search {
         self.search(&Subject {
             initial: &|dir| AnyLedger::open(dir, raft_core::NodeId(0), self.scenario.kind()),
             commands: &command,
-            digest: Some(|it| it.ledger().digest()),
+            digest: Some(|ledger| ledger.ledger().digest()),
             judge: &|| Ok(()),
         })
     }
@@ -260,10 +261,10 @@ impl Search {
         let mut level = vec![(self.plan.clone(), possible)];
         for remaining in (0..self.faults).rev() {
             for (plan, possible) in std::mem::take(&mut level) {
-                let is_next = |it: &Injection| {
-                    plan.last().is_none_or(|last| last < it)
-                        && it.0.is_multiple_of(self.stride)
-                        && self.kinds.contains(&it.1.kind())
+                let is_next = |injection: &Injection| {
+                    plan.last().is_none_or(|last| last < injection)
+                        && injection.0.is_multiple_of(self.stride)
+                        && self.kinds.contains(&injection.1.kind())
                 };
                 for injection in possible.into_iter().filter(is_next) {
                     let plan = [&plan[..], &[injection]].concat();

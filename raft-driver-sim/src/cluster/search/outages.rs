@@ -49,7 +49,7 @@ pub(super) struct Outages(Vec<(Until, Outage)>);
 
 impl Outages {
     pub(super) fn contains(&self, outage: Outage) -> bool {
-        self.0.iter().any(|it| it.1 == outage)
+        self.0.iter().any(|entry| entry.1 == outage)
     }
 
     pub(super) fn begin(&mut self, hosts: &mut Hosts<'_>, outage: Outage, until: Until) {
@@ -58,7 +58,10 @@ impl Outages {
     }
 
     pub(super) fn end_if(&mut self, hosts: &mut Hosts<'_>, ends: impl Fn(Until, Outage) -> bool) {
-        let ended: Vec<_> = self.0.extract_if(.., |it| ends(it.0, it.1)).collect();
+        let ended: Vec<_> = self
+            .0
+            .extract_if(.., |entry| ends(entry.0, entry.1))
+            .collect();
         for (_, outage) in ended {
             self.apply(hosts, outage);
         }
@@ -66,7 +69,7 @@ impl Outages {
 
     /// Ends the outages that come first in the order of [`Until`]. Returns whether there were any.
     pub(super) fn end_first(&mut self, hosts: &mut Hosts<'_>) -> bool {
-        let first = self.0.iter().map(|it| it.0).min();
+        let first = self.0.iter().map(|entry| entry.0).min();
         self.end_if(hosts, |until, _| Some(until) == first);
         first.is_some()
     }
@@ -107,7 +110,7 @@ impl Outages {
 
     fn separates(&self, a: NodeId, b: NodeId) -> bool {
         let separates =
-            |it| matches!(it, Outage::Split(side) if side.contains(a) != side.contains(b));
-        self.0.iter().any(|it| separates(it.1)) || self.contains(Outage::Cut(a, b))
+            |outage| matches!(outage, Outage::Split(side) if side.contains(a) != side.contains(b));
+        self.0.iter().any(|entry| separates(entry.1)) || self.contains(Outage::Cut(a, b))
     }
 }

@@ -164,7 +164,9 @@ impl<'a, S: Storage> Run<'a, S> {
                 self.jobs.insert((node, lane, new_calls));
             }
             let member = self.cluster.member(node);
-            let digest = member.map_or(0, |it| digest(it.member(), it.machine().applied()));
+            let digest = member.map_or(0, |running| {
+                digest(running.member(), running.machine().applied())
+            });
             if std::mem::replace(&mut self.digests[index], digest) != digest || new_calls > 0 {
                 self.point();
                 break;
@@ -175,7 +177,7 @@ impl<'a, S: Storage> Run<'a, S> {
 
     fn check_learners(&self, node: NodeId) -> Result<(), Failure> {
         let member = self.cluster.member(node).into_iter();
-        let mut voters = member.flat_map(|it| it.member().state().membership().voters());
+        let mut voters = member.flat_map(|running| running.member().state().membership().voters());
         match voters.find(|id| self.learners.contains(id)) {
             Some(id) => {
                 let text = format!("the read replica {id} is a voter on node {node}");
@@ -227,8 +229,8 @@ impl<'a, S: Storage> Run<'a, S> {
 
     /// Whether a committed entry gives this node its role, and it is in contact with a leader.
     pub(super) fn is_ready(&self, node: NodeId) -> bool {
-        self.cluster.member(node).is_some_and(|it| {
-            let (member, state) = (it.member(), it.member().state());
+        self.cluster.member(node).is_some_and(|running| {
+            let (member, state) = (running.member(), running.member().state());
             state.membership().since() <= state.commit()
                 && (self.learners.contains(&node)
                     || state.membership().voters().any(|id| id == node))
@@ -263,7 +265,7 @@ impl<'a, S: Storage> Run<'a, S> {
         }
         self.close_point();
         let point = self.points;
-        for &(_, fault) in self.plan.iter().filter(|it| it.0 == point) {
+        for &(_, fault) in self.plan.iter().filter(|injection| injection.0 == point) {
             self.note(|| format!("point {point}: {fault}"));
             self.inject(fault);
         }
@@ -279,7 +281,7 @@ impl<'a, S: Storage> Run<'a, S> {
         let has_begun = |id: &NodeId| {
             self.cluster
                 .member(*id)
-                .is_some_and(|it| it.machine().applied().0 > 0)
+                .is_some_and(|running| running.machine().applied().0 > 0)
         };
         let begun: Nodes = all.iter().filter(has_begun).collect();
         if begun.0 != 0 {
@@ -287,9 +289,12 @@ impl<'a, S: Storage> Run<'a, S> {
         }
         // Each split in two is named by the side without the last node.
         for side in (1..1 << all.0.ilog2()).filter(|side| side & !all.0 == 0) {
-            faults.extend([Fault::Partition, Fault::ShortPartition].map(|it| it(Nodes(side))));
+            faults.extend(
+                [Fault::Partition, Fault::ShortPartition].map(|partition| partition(Nodes(side))),
+            );
         }
-        self.possible.extend(faults.iter().map(|it| (point, *it)));
+        self.possible
+            .extend(faults.iter().map(|fault| (point, *fault)));
     }
 
     /// Lists the faults that could hit a packet or a job after the latest point. They are known only once the next point is reached.
@@ -308,7 +313,8 @@ impl<'a, S: Storage> Run<'a, S> {
             }
         }
         let point = self.points.saturating_sub(1);
-        self.possible.extend(faults.iter().map(|it| (point, *it)));
+        self.possible
+            .extend(faults.iter().map(|fault| (point, *fault)));
     }
 
     fn inject(&mut self, fault: Fault) {
@@ -355,7 +361,7 @@ impl<'a, S: Storage> Run<'a, S> {
     /// Adds the state of every node to the notes, after a failure.
     pub(super) fn note_members(&mut self) {
         for node in self.cluster.node_ids() {
-            let text = match self.cluster.member(node).map(|it| it.member()) {
+            let text = match self.cluster.member(node).map(|running| running.member()) {
                 Some(member) => describe(member),
                 None => format!("down. {}", self.cluster.error(node).unwrap_or_default()),
             };

@@ -47,8 +47,8 @@ impl Scenario {
             has_wall_clock: true,
             ..Setup::default()
         };
-        let scales = self.steps.iter().any(|it| matches!(it, ScaleUp(_)));
-        setup.has_timeouts = self.steps.iter().any(|it| matches!(it, TimeOut(_)));
+        let scales = self.steps.iter().any(|step| matches!(step, ScaleUp(_)));
+        setup.has_timeouts = self.steps.iter().any(|step| matches!(step, TimeOut(_)));
         setup.auto_scale = scales.then_some(10 * T);
         setup.options.election_timeout = T;
         setup.options.heartbeat_interval = T / 4;

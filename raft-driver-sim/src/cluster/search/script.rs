@@ -48,7 +48,7 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn new<S: Storage>(run: &Run<'_, S>) -> Progress {
         let members = run.members.iter().filter_map(|id| run.cluster.member(*id));
-        let commits = members.map(|it| it.member().state().commit());
+        let commits = members.map(|running| running.member().state().commit());
         Progress {
             began: run.cluster.now(),
             is_first_attempt: true,
@@ -174,7 +174,7 @@ impl<S: Storage> Run<'_, S> {
         self.cluster.crash(node, Crash::Kill);
         self.cluster
             .disk(node)
-            .with_database(|it| *it = Stored::deleted());
+            .with_database(|stored| *stored = Stored::deleted());
         self.wiped.insert(node);
     }
 
@@ -187,11 +187,16 @@ impl<S: Storage> Run<'_, S> {
 
     fn wipe_directory(&mut self, node: NodeId, origin: Origin) {
         let database = match origin {
-            Origin::Own => self.cluster.disk(node).with_database(|it| it.clone()),
+            Origin::Own => self
+                .cluster
+                .disk(node)
+                .with_database(|stored| stored.clone()),
             _ => Stored::default().with_other_rows(origin),
         };
         self.wipe(node);
-        self.cluster.disk(node).with_database(|it| *it = database);
+        self.cluster
+            .disk(node)
+            .with_database(|stored| *stored = database);
     }
 
     fn rehearse(&mut self, node: NodeId) -> Result<(), Failure> {
@@ -259,7 +264,7 @@ impl<S: Storage> Run<'_, S> {
 
     fn submit(&mut self, node: NodeId, bytes: usize) {
         let member = self.cluster.member(node);
-        let state = member.and_then(|it| it.machine().state().ok());
+        let state = member.and_then(|running| running.machine().state().ok());
         let command = (self.commands)(self.clients.submitted as u64, bytes, state);
         // A member that is down or busy may refuse it.
         let _ = self.clients.submit(&mut self.cluster, node, &command);
@@ -274,7 +279,9 @@ impl<S: Storage> Run<'_, S> {
     fn burst(&mut self, node: NodeId, count: usize) -> Result<(), Failure> {
         self.send(node, count * BURST_BYTES)?;
         self.clients.abandon(&mut self.cluster, node);
-        for request in (1..count as u64).filter_map(|it| Session::<S>::new(None, it).request()) {
+        for request in
+            (1..count as u64).filter_map(|nonce| Session::<S>::new(None, nonce).request())
+        {
             if let Some(member) = self.cluster.member_mut(node) {
                 member.handle(Input::Request(request.into()));
             }
@@ -312,13 +319,17 @@ impl<S: Storage> Run<'_, S> {
 
     /// The leader, or another member if the leader refuses its clients because of its state.
     fn server_for(&self, leader: NodeId) -> NodeId {
-        let serves = |id: &NodeId| self.cluster.view(*id).is_some_and(|it| !it.has_wrong_state);
+        let serves = |id: &NodeId| {
+            self.cluster
+                .view(*id)
+                .is_some_and(|view| !view.has_wrong_state)
+        };
         let mut nodes = [leader].into_iter().chain(self.members.iter().copied());
         nodes.find(serves).unwrap_or(leader)
     }
 
     fn follows(&self, node: NodeId, leader: NodeId) -> bool {
-        self.cluster.view(node).and_then(|it| it.leader) == Some(leader)
+        self.cluster.view(node).and_then(|view| view.leader) == Some(leader)
     }
 
     fn compact(&mut self, bytes: usize, progress: &mut Progress) -> Missing {
@@ -345,7 +356,7 @@ impl<S: Storage> Run<'_, S> {
 
     /// Repeats the request only after an error or a restart, so a lost reply makes the step fail.
     fn compact_now(&mut self, node: NodeId, progress: &mut Progress) -> Missing {
-        let reply = progress.request.and_then(|it| self.cluster.reply(it));
+        let reply = progress.request.and_then(|token| self.cluster.reply(token));
         if matches!(reply, Some(Reply::Compacted(Ok(_)))) {
             return None;
         }
@@ -410,15 +421,18 @@ impl<S: Storage> Run<'_, S> {
             self.leaving = Some(node);
         }
         let leader = self.cluster.leader().and_then(|id| self.cluster.member(id));
-        let has_left = leader.map(|it| it.member().state()).is_some_and(|it| {
-            it.membership().slot_of(node).is_none() && it.membership().since() <= it.commit()
-        });
+        let has_left = leader
+            .map(|running| running.member().state())
+            .is_some_and(|state| {
+                state.membership().slot_of(node).is_none()
+                    && state.membership().since() <= state.commit()
+            });
         let has_left = self.leaving.take_if(|_| has_left).is_some();
         (!has_left).then(|| format!("node {node} has not left"))
     }
 
     fn change(&mut self, change: Admin, progress: &mut Progress) -> Missing {
-        let reply = progress.request.and_then(|it| self.cluster.reply(it));
+        let reply = progress.request.and_then(|token| self.cluster.reply(token));
         if reply == Some(Reply::Step(member::Step::Done)) {
             return None;
         }
@@ -435,7 +449,11 @@ impl<S: Storage> Run<'_, S> {
             return Some("there is no leader".to_owned());
         };
         let last = leader.member().state().last_log().index;
-        let applied = |id| self.cluster.member(id).map(|it| it.machine().applied());
+        let applied = |id| {
+            self.cluster
+                .member(id)
+                .map(|running| running.machine().applied())
+        };
         if let Some(node) = self.members.iter().find(|id| applied(**id) != Some(last)) {
             return Some(format!("node {node} has not applied entry {last}"));
         }

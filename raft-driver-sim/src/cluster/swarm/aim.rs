@@ -129,7 +129,7 @@ impl Run<'_> {
             (Window::Unapplied, _) => self.applied(node) < commit,
             (Window::ChangingMembers, _) => state.members_at(commit)? != state.membership(),
             (Window::RareMarker, _) => {
-                bits(self.aim.added).any(|it| self.dice.one_in(self.aim.reached[&it]))
+                bits(self.aim.added).any(|bit| self.dice.one_in(self.aim.reached[&bit]))
             }
             _ => false,
         };

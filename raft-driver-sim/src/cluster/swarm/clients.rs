@@ -144,7 +144,10 @@ impl Clients {
             Order::Any => prepared.in_any_order(),
         };
         let now = cluster.local_time(node);
-        if let Some(Ok(ticket)) = cluster.member_mut(node).map(|it| it.submit(prepared, now)) {
+        if let Some(Ok(ticket)) = cluster
+            .member_mut(node)
+            .map(|running| running.submit(prepared, now))
+        {
             client.commands.insert(ticket, write.0);
             let process = (node, client.starts);
             self.commands.push(Command {
@@ -237,10 +240,10 @@ impl Clients {
             }
         }
         while let Some(&(token, began_after)) = self.client(cluster, node).reads.front()
-            && let Some(result) = cluster.member(node).and_then(|it| it.read(token))
+            && let Some(result) = cluster.member(node).and_then(|running| running.read(token))
         {
             self.client(cluster, node).reads.pop_front();
-            let Ok(count) = result.map(|it| it.ledger().count()) else {
+            let Ok(count) = result.map(|ledger| ledger.ledger().count()) else {
                 continue;
             };
             if count < began_after {
@@ -266,7 +269,7 @@ impl Clients {
         if matches!(result, Err(CommandError::Unknown(Some(_))))
             && self
                 .stop(cluster, node)
-                .is_some_and(|it| it.must_wait(cluster, node))
+                .is_some_and(|stop| stop.must_wait(cluster, node))
             && cluster.view(node).is_some_and(|view| !view.removed)
         {
             let text = format!("the orderly stop of node {node} has left command {id} in doubt");

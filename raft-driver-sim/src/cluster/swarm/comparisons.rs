@@ -27,7 +27,7 @@ impl Run<'_> {
             let log = self
                 .cluster
                 .member(node)
-                .and_then(|it| it.member().stats().log);
+                .and_then(|running| running.member().stats().log);
             let checked = log.map_or(Ok(()), |log| check_report(node, &log));
             checked.map_err(|text| self.cluster.broken(Promise::ReportsDivergence, text))?;
         }
@@ -47,7 +47,7 @@ impl Run<'_> {
                 .member()
                 .stats()
                 .log
-                .is_some_and(|it| !it.differing.is_empty());
+                .is_some_and(|log| !log.differing.is_empty());
         }
         is_reported || values.len() > 1
     }
@@ -83,11 +83,12 @@ impl Run<'_> {
         let is_suspect = |id: &NodeId| {
             let log = self.log_status(*id);
             let (voters, faulty) = (
-                log.members.iter().filter(|it| it.votes),
+                log.members.iter().filter(|status| status.votes),
                 &self.minority.faulty,
             );
-            let (absent, present): (Vec<_>, Vec<_>) =
-                voters.map(|it| it.id).partition(|id| faulty.contains(id));
+            let (absent, present): (Vec<_>, Vec<_>) = voters
+                .map(|status| status.id)
+                .partition(|id| faulty.contains(id));
             !absent.is_empty() && present.iter().all(|id| log.differing.contains(id))
         };
         if self
@@ -143,21 +144,30 @@ impl Run<'_> {
     /// If a majority of the voters is equal and not reported, one of them becomes the leader, and the members that differ from them refuse
     /// their clients.
     fn expect_equal_leader(&mut self, comparison: &Comparison) -> Result<(), Failure> {
-        self.wait(Promise::ReportsDivergence, WRITE_TIMEOUTS, &mut |it| {
-            let Some(leader) = it.leader() else {
+        self.wait(Promise::ReportsDivergence, WRITE_TIMEOUTS, &mut |run| {
+            let Some(leader) = run.leader() else {
                 return Some("there is no healthy leader".to_owned());
             };
-            let (log, healthy) = (it.log_status(leader), it.healthy());
-            let voters = log.members.iter().filter(|it| it.votes).map(|it| it.id);
+            let (log, healthy) = (run.log_status(leader), run.healthy());
+            let voters = log
+                .members
+                .iter()
+                .filter(|status| status.votes)
+                .map(|status| status.id);
             let is_equal = |id: &NodeId| {
                 let mut members = comparison.members.iter();
-                let is_equal = members.any(|it| it.id == *id && it.result == Compared::Equal);
+                let is_equal =
+                    members.any(|member| member.id == *id && member.result == Compared::Equal);
                 is_equal && healthy.contains(id) && !log.differing.contains(id)
             };
             let has_majority = 2 * voters.clone().filter(is_equal).count() > voters.count();
             let serves = |id: &NodeId| {
                 let is_reported = healthy.contains(id) && log.differing.contains(id);
-                is_reported && it.cluster.view(*id).is_some_and(|it| !it.has_wrong_state)
+                is_reported
+                    && run
+                        .cluster
+                        .view(*id)
+                        .is_some_and(|view| !view.has_wrong_state)
             };
             let server = comparison.differing().into_iter().find(serves);
             let wrong = server.or(log.differing.contains(&leader).then_some(leader));
@@ -173,21 +183,21 @@ impl Run<'_> {
         diverges: bool,
     ) -> Result<(), Failure> {
         self.finish_commands()?;
-        self.wait(Promise::Answers, WRITE_TIMEOUTS, &mut |it| {
+        self.wait(Promise::Answers, WRITE_TIMEOUTS, &mut |run| {
             let is_pending = |id: &NodeId| {
-                let state = it
+                let state = run
                     .cluster
                     .member(*id)
-                    .map(|it| it.machine().replica().state());
-                state.is_none_or(|it| it.ledger().divergence().is_some() != diverges)
+                    .map(|running| running.machine().replica().state());
+                state.is_none_or(|ledger| ledger.ledger().divergence().is_some() != diverges)
             };
-            let pending = it.healthy().into_iter().find(is_pending);
+            let pending = run.healthy().into_iter().find(is_pending);
             // A deletion that has waited on a faulty member may have undone the write.
             if is_pending(&node) {
-                let server = it.server_for(node);
-                it.clients.have_responded.remove(&server);
+                let server = run.server_for(node);
+                run.clients.have_responded.remove(&server);
             }
-            match it.has_responded(node, write) {
+            match run.has_responded(node, write) {
                 true => pending.map(|id| format!("node {id} has not applied {write:?}")),
                 false => Some(format!("node {node} does not complete {write:?}")),
             }
@@ -197,34 +207,39 @@ impl Run<'_> {
     /// Asks until a comparison includes all healthy members. One of them may be busy with snapshots in all attempts.
     fn compare_healthy(&mut self, node: NodeId) -> Result<Comparison, Failure> {
         let (mut token, mut latest) = (self.cluster.admin(node, Admin::Compare), None);
-        self.wait(Promise::ReportsDivergence, COMPARISON_TIMEOUTS, &mut |it| {
-            if let Some(Reply::Compared(result)) = it.cluster.reply(token) {
-                let is_compared = |id: &NodeId| {
-                    let mut members = result.iter().flat_map(|it| &it.members);
-                    members.any(|it| {
-                        it.id == *id && matches!(it.result, Compared::Equal | Compared::Differs)
-                    })
-                };
-                let is_complete = it.healthy().iter().all(is_compared);
-                latest = Some(result);
-                if is_complete {
-                    return None;
+        self.wait(
+            Promise::ReportsDivergence,
+            COMPARISON_TIMEOUTS,
+            &mut |run| {
+                if let Some(Reply::Compared(result)) = run.cluster.reply(token) {
+                    let is_compared = |id: &NodeId| {
+                        let mut members = result.iter().flat_map(|comparison| &comparison.members);
+                        members.any(|member| {
+                            member.id == *id
+                                && matches!(member.result, Compared::Equal | Compared::Differs)
+                        })
+                    };
+                    let is_complete = run.healthy().iter().all(is_compared);
+                    latest = Some(result);
+                    if is_complete {
+                        return None;
+                    }
+                    token = run.cluster.admin(node, Admin::Compare);
                 }
-                token = it.cluster.admin(node, Admin::Compare);
-            }
-            Some(format!(
-                "node {node} gets no comparison of all healthy members, but {latest:?}"
-            ))
-        })?;
+                Some(format!(
+                    "node {node} gets no comparison of all healthy members, but {latest:?}"
+                ))
+            },
+        )?;
         Ok(latest
             .and_then(Result::ok)
             .expect("the wait ends only with a comparison"))
     }
 
     fn expect_reports(&mut self, is_right: &dyn Fn(&[NodeId]) -> bool) -> Result<(), Failure> {
-        self.wait(Promise::ReportsDivergence, WRITE_TIMEOUTS, &mut |it| {
-            it.healthy().into_iter().find_map(|id| {
-                let log = it.cluster.member(id)?.member().stats().log?;
+        self.wait(Promise::ReportsDivergence, WRITE_TIMEOUTS, &mut |run| {
+            run.healthy().into_iter().find_map(|id| {
+                let log = run.cluster.member(id)?.member().stats().log?;
                 (!is_right(&log.differing))
                     .then(|| format!("node {id} reports {:?} as differing", log.differing))
             })

@@ -53,7 +53,7 @@ const WITH_DEADLINE: [Promise; 14] = [
 /// No time for each invariant, so that a report also shows those that were never checked.
 pub(super) fn unchecked() -> BTreeMap<Promise, Duration> {
     let all = CONTINUOUS.into_iter().chain(WITH_DEADLINE);
-    all.map(|it| (it, Duration::ZERO)).collect()
+    all.map(|promise| (promise, Duration::ZERO)).collect()
 }
 
 impl Run<'_> {
@@ -83,9 +83,9 @@ impl Run<'_> {
         !cluster.waived.contains(&invariant)
             && match invariant {
                 BoundedMemory | BoundedDisk => !self.databases.cannot_compact.contains(&node),
-                ReportsHealth => cluster.member(node).is_none_or(|it| {
+                ReportsHealth => cluster.member(node).is_none_or(|running| {
                     !cluster.shares_node_id(node)
-                        && cluster.doubt_of_readiness(it.member()).is_none()
+                        && cluster.doubt_of_readiness(running.member()).is_none()
                 }),
                 _ => true,
             }

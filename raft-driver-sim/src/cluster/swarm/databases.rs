@@ -72,7 +72,7 @@ impl Run<'_> {
         node: NodeId,
         fault: DatabaseFault,
     ) -> Result<(), Failure> {
-        let stored = |it: &Self, id| it.cluster.disk(id).with_database(|it| it.clone());
+        let stored = |run: &Self, id| run.cluster.disk(id).with_database(|stored| stored.clone());
         let replacement = match fault {
             DatabaseFault::Copy => {
                 self.databases.copies.insert(node, stored(self, node));
@@ -126,20 +126,26 @@ impl Run<'_> {
         let result = other.call(NodeId(0), &Write::pad(0), OTHER_CLUSTER_TIME)?;
         result.expect("a cluster without faults responds");
         let disk = other.disk(NodeId(0));
-        Ok(disk.with_database(|it| it.with_other_rows(Origin::Foreign)))
+        Ok(disk.with_database(|stored| stored.with_other_rows(Origin::Foreign)))
     }
 
     /// The remedy that the error of such a node names.
     pub(super) fn delete_refused_database(&self, node: NodeId) {
         let is_refused = self.cluster.error(node).is_some_and(refuses_database)
-            && self.cluster.disk(node).with_database(|it| it.origin()) != Origin::Own;
+            && self
+                .cluster
+                .disk(node)
+                .with_database(|stored| stored.origin())
+                != Origin::Own;
         if is_refused {
             self.put_database(node, Stored::deleted());
         }
     }
 
     pub(super) fn put_database(&self, node: NodeId, stored: Stored) {
-        self.cluster.disk(node).with_database(|it| *it = stored);
+        self.cluster
+            .disk(node)
+            .with_database(|database| *database = stored);
     }
 
     /// A start may refuse the database, but must then leave it as it is. The operator deletes it.
@@ -149,7 +155,7 @@ impl Run<'_> {
             return Ok(());
         }
         let disk = self.cluster.disk(node);
-        if !disk.with_database(|it| it.has_same_contents(database)) {
+        if !disk.with_database(|stored| stored.has_same_contents(database)) {
             let text = format!("node {node} has changed a database that it has refused");
             return Err(self.cluster.broken(Promise::Durable, text));
         }
@@ -162,9 +168,9 @@ impl Run<'_> {
     pub(super) fn delete_former_databases(&mut self) {
         for node in self.operator.members() {
             let member = self.cluster.member(node);
-            let is_large =
-                member.is_some_and(|it| it.machine().replica().state().ledger().bytes() > 0);
-            let is_waiting = member.is_some_and(|it| it.member().identity().is_none());
+            let is_large = member
+                .is_some_and(|running| running.machine().replica().state().ledger().bytes() > 0);
+            let is_waiting = member.is_some_and(|running| running.member().identity().is_none());
             let is_former = self.plan.has_database(node) && self.victims.contains(&node);
             let is_in_the_way = is_former && is_large && is_waiting;
             if (self.cluster).exempts(Exemption::DeletesFormerDatabase, is_in_the_way) {
@@ -206,9 +212,9 @@ impl Run<'_> {
             && (disk.is_unlimited() || !is_reported);
         let base = leader.member().state().log()?.base().index;
         let voters = || self.operator.voters.iter().copied();
-        let keeping_up = voters().filter(|it| self.last(*it) >= self.last(id));
+        let keeping_up = voters().filter(|voter| self.last(*voter) >= self.last(id));
         let has_majority = 2 * keeping_up.count() > voters().count();
-        Some(!fits && !has_majority && voters().any(|it| self.last(it) < base))
+        Some(!fits && !has_majority && voters().any(|voter| self.last(voter) < base))
     }
 
     /// All members have their databases again.
@@ -217,10 +223,10 @@ impl Run<'_> {
             return Ok(());
         }
         self.repair_all();
-        self.wait(Promise::CatchesUp, RESTORE_TIMEOUTS, &mut |it| {
-            let mut healthy = it.healthy().into_iter();
+        self.wait(Promise::CatchesUp, RESTORE_TIMEOUTS, &mut |run| {
+            let mut healthy = run.healthy().into_iter();
             let node =
-                healthy.find(|id| it.databases.lost.contains(id) && it.applied(*id).0 == 0)?;
+                healthy.find(|id| run.databases.lost.contains(id) && run.applied(*id).0 == 0)?;
             Some(format!("node {node} has no database"))
         })?;
         // A node that is being removed may never get one.

@@ -14,7 +14,7 @@ pub(super) struct Dice {
 impl Dice {
     pub(super) fn new(seed: u64, choices: Option<&[u8]>) -> Self {
         Dice {
-            choices: choices.map(|it| it.to_vec().into()),
+            choices: choices.map(|bytes| bytes.to_vec().into()),
             random: Random::new(seed, Stream::Script),
         }
     }

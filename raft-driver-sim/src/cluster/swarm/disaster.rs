@@ -71,8 +71,10 @@ impl Run<'_> {
                 Err(_) => return None,
             }
         }
-        let longest = survivors.into_iter().max_by_key(|it| (it.last, it.id));
-        longest.filter(|it| !self.databases.lost.contains(&it.id))
+        let longest = survivors
+            .into_iter()
+            .max_by_key(|survivor| (survivor.last, survivor.id));
+        longest.filter(|survivor| !self.databases.lost.contains(&survivor.id))
     }
 
     /// Only a confirmed recovery changes the files.

@@ -49,7 +49,7 @@ impl Run<'_> {
     pub(super) fn log_status(&self, node: NodeId) -> LogStatus {
         let member = self.cluster.member(node);
         member
-            .and_then(|it| it.member().stats().log)
+            .and_then(|running| running.member().stats().log)
             .unwrap_or_default()
     }
 
@@ -102,8 +102,8 @@ impl Run<'_> {
         self.revive(follower);
         // The bound on the leader's disk holds meanwhile.
         self.set_load(Load::Busy);
-        self.wait(Promise::CatchesUp, SUCCESSOR_TIMEOUTS, &mut |it| {
-            (it.applied(follower) < goal)
+        self.wait(Promise::CatchesUp, SUCCESSOR_TIMEOUTS, &mut |run| {
+            (run.applied(follower) < goal)
                 .then(|| format!("node {follower} gets no snapshot while {leader} cannot export"))
         })?;
         self.cluster.disk(leader).end_faults();
@@ -141,8 +141,8 @@ impl Run<'_> {
         self.revive(intact);
         // Otherwise the two do not have all data.
         if self.last(intact) >= checkpoint {
-            self.wait(Promise::CatchesUp, RESTORE_TIMEOUTS, &mut |it| {
-                (it.leader().is_none() || it.applied(longest) <= checkpoint)
+            self.wait(Promise::CatchesUp, RESTORE_TIMEOUTS, &mut |run| {
+                (run.leader().is_none() || run.applied(longest) <= checkpoint)
                     .then(|| format!("node {longest} gets no database from node {intact}"))
             })?;
         }
@@ -162,7 +162,7 @@ impl Run<'_> {
         self.pass(self.plan.timeout() * EVICTION_TIMEOUTS)?;
         self.avoided.clear();
         let member = self.cluster.member(node);
-        if member.is_some_and(|it| it.member().identity().is_some()) {
+        if member.is_some_and(|running| running.member().identity().is_some()) {
             let text =
                 format!("node {node} is admitted with a disk that cannot import {size} bytes");
             return Err(self.cluster.broken(Promise::Heals, text));
@@ -178,8 +178,8 @@ impl Run<'_> {
 
     pub(super) fn state_size(&self, node: NodeId) -> u64 {
         let member = self.cluster.member(node);
-        member.map_or(0, |it| {
-            it.machine().replica().state().ledger().bytes() as u64
+        member.map_or(0, |running| {
+            running.machine().replica().state().ledger().bytes() as u64
         })
     }
 
@@ -192,14 +192,16 @@ impl Run<'_> {
         if self.healthy().iter().any(is_outdated) {
             self.pass(PROBE_TIME)?;
         }
-        self.wait(Promise::ReportsHealth, RESTORE_TIMEOUTS, &mut |it| {
-            it.healthy().into_iter().find_map(|id| it.wrong_warning(id))
+        self.wait(Promise::ReportsHealth, RESTORE_TIMEOUTS, &mut |run| {
+            run.healthy()
+                .into_iter()
+                .find_map(|id| run.wrong_warning(id))
         })
     }
 
     fn wrong_warning(&self, node: NodeId) -> Option<String> {
         let (plan, disk, status) = (&self.plan, self.cluster.disk(node), self.log_status(node));
-        let snapshots: u64 = disk.files("snapshots/").iter().map(|it| it.1).sum();
+        let snapshots: u64 = disk.files("snapshots/").iter().map(|file| file.1).sum();
         let needed = self.state_size(node) + plan.least_reserve();
         let is_short = disk.available().saturating_add(snapshots) < needed;
         // A member cannot see a quota in advance, and a full disk has its own warning.

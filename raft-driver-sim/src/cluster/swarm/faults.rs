@@ -96,7 +96,9 @@ impl Run<'_> {
             Fault::SlowSyncs(syncs) => self.slow_down(&[node], syncs),
             Fault::SlowSyncsOfAll(syncs) => self.slow_down(&self.machines(), syncs),
             Fault::LongRoundTrips(percent) => self.lengthen_round_trips(&[node], percent),
-            Fault::LongRoundTripsOfAll(it) => self.lengthen_round_trips(&self.machines(), it),
+            Fault::LongRoundTripsOfAll(round_trip) => {
+                self.lengthen_round_trips(&self.machines(), round_trip)
+            }
             Fault::Starve(period) => cluster.throttle(node, period / 4, period),
             Fault::DiskFull(bytes) => cluster.disk(node).fill(bytes),
             Fault::QuotaUsedUp(bytes) => cluster.disk(node).use_up_quota(bytes),

@@ -150,7 +150,7 @@ impl Run<'_> {
             // Without a cluster id, no peer may have recorded the disk that its database names.
             if self.cluster_id(node).is_none() {
                 let disk = self.cluster.disk(node);
-                disk.with_database(|it| it.allow_refusal());
+                disk.with_database(|stored| stored.allow_refusal());
             }
             self.cluster.crash(node, Crash::Kill);
             self.cluster.settings_mut(node).start = Start::Auto;
@@ -186,7 +186,7 @@ impl Run<'_> {
         if had_no_id {
             self.victims
                 .iter()
-                .for_each(|it| self.delete_files_aside(*it));
+                .for_each(|victim| self.delete_files_aside(*victim));
         }
         self.settle_hosts()?;
         let were_lists_short =
@@ -276,7 +276,8 @@ impl Run<'_> {
     fn stop_waiting_nodes(&mut self) {
         for node in self.operator.members() {
             let reason = self.log_status(node).waits_for;
-            let waits = reason.is_some_and(|it| it.contains(&format!("when node {node} heard it")));
+            let waits =
+                reason.is_some_and(|reason| reason.contains(&format!("when node {node} heard it")));
             if self.cluster.exempts(Exemption::RestartsEmptyNode, waits) {
                 self.cluster.crash(node, Crash::Kill);
             }

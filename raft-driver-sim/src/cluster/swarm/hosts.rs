@@ -101,7 +101,8 @@ impl Run<'_> {
 
     /// The responses to a stray go to the real host of its node id, and use up this much of that link.
     pub(super) fn traffic_caused_by_strays(&self, node: NodeId) -> u64 {
-        let has_its_id = |it: &NodeId| self.cluster.host(*it).settings.config.id() == node;
+        let has_its_id =
+            |machine: &NodeId| self.cluster.host(*machine).settings.config.id() == node;
         STALE_RESPONSE_RATE * u64::from(self.sites.strays.iter().any(has_its_id))
     }
 
@@ -115,10 +116,10 @@ impl Run<'_> {
     /// The copy of a cluster's only voter needs nobody, so nothing can stop it.
     fn power_on(&mut self, machine: NodeId) {
         self.cluster.start(machine);
-        let member = self.cluster.member(machine).map(|it| it.member());
-        let is_alone = |it: &Member| {
-            it.state().membership().voters().count() == 1
-                || it.identity().is_none() && it.settings().peers.is_empty()
+        let member = self.cluster.member(machine).map(|running| running.member());
+        let is_alone = |member: &Member| {
+            member.state().membership().voters().count() == 1
+                || member.identity().is_none() && member.settings().peers.is_empty()
         };
         if member.is_some_and(is_alone) {
             self.cluster.crash(machine, Crash::Kill);
@@ -185,8 +186,11 @@ impl Run<'_> {
         self.was_checked(Promise::StopsPredecessor, began);
         // A host sends nothing to a node that has left its cluster, and so never reaches the new one.
         let knows_survivor = |machine: &NodeId| {
-            let member = self.cluster.member(*machine).map(|it| it.member());
-            member.is_some_and(|it| it.state().membership().slot_of(survivor).is_some())
+            let member = self
+                .cluster
+                .member(*machine)
+                .map(|running| running.member());
+            member.is_some_and(|member| member.state().membership().slot_of(survivor).is_some())
         };
         match self.cluster.former_hosts().find(knows_survivor) {
             Some(machine) => {
@@ -223,7 +227,7 @@ impl Run<'_> {
             if self.cluster.host(machine).placement == Placement::FormerSite {
                 self.cluster.start(machine);
                 let member = self.cluster.member(machine);
-                if member.is_none_or(|it| it.member().identity().is_none()) {
+                if member.is_none_or(|running| running.member().identity().is_none()) {
                     self.cluster.crash(machine, Crash::Kill);
                 }
             }
@@ -238,7 +242,11 @@ impl Run<'_> {
         if 3 * POD_TIMEOUTS * self.plan.timeout() <= Duration::from_secs(120) {
             self.pass(POD_TIMEOUTS * self.plan.timeout())?;
             // A refused host also hears the leader for a moment, so only a lasting contact shows that the detour was accepted.
-            if self.cluster.view(node).is_none_or(|it| it.leader.is_none()) {
+            if self
+                .cluster
+                .view(node)
+                .is_none_or(|view| view.leader.is_none())
+            {
                 let text = format!("node {node} has lost its detour");
                 return Err(self.cluster.broken(Promise::CatchesUp, text));
             }
@@ -256,8 +264,8 @@ impl Run<'_> {
         self.start(node);
         for _ in 0..POD_TIMEOUTS {
             self.pass(timeout)?;
-            let member = self.cluster.member(node).map(|it| it.member());
-            if member.and_then(|it| it.view().leader).is_some() {
+            let member = self.cluster.member(node).map(|running| running.member());
+            if member.and_then(|member| member.view().leader).is_some() {
                 return Ok(());
             }
         }

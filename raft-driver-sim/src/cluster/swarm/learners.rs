@@ -34,7 +34,11 @@ impl Run<'_> {
     }
 
     pub(super) fn check_learners(&self, node: NodeId) -> Result<(), Failure> {
-        let Some(state) = self.cluster.member(node).map(|it| it.member().state()) else {
+        let Some(state) = self
+            .cluster
+            .member(node)
+            .map(|running| running.member().state())
+        else {
             return Ok(());
         };
         let (members, operator) = (state.membership(), &self.operator);

@@ -90,9 +90,9 @@ impl Run<'_> {
         };
         let voters: BTreeSet<_> = member.state().membership().voters().collect();
         let before = list.leaders.insert(node, (tenure.term, voters.clone()));
-        let omits = |it: &BTreeSet<NodeId>| 2 * (it - &list.listed).len() > it.len();
+        let omits = |voters: &BTreeSet<NodeId>| 2 * (voters - &list.listed).len() > voters.len();
         let is_known = |id: &NodeId| *id == node || member.contact(*id).is_some();
-        if before.is_some_and(|(term, it)| term == tenure.term && !omits(&it))
+        if before.is_some_and(|(term, voters)| term == tenure.term && !omits(&voters))
             && omits(&voters)
             && list.owners.iter().any(is_known)
         {
@@ -110,7 +110,10 @@ impl Run<'_> {
             return Ok(());
         };
         let is_reported = |id: &NodeId| {
-            log.members.iter().any(|it| it.id == *id && it.votes) || log.missing.contains(id)
+            log.members
+                .iter()
+                .any(|status| status.id == *id && status.votes)
+                || log.missing.contains(id)
         };
         let mut voters = self.operator.voters.iter();
         match voters
@@ -152,7 +155,7 @@ impl Run<'_> {
     ///
     /// If one of the empty nodes `listens` before the rest start, it prevents their bootstrap until it is restarted.
     pub(super) fn rebuild(&mut self, listens: bool) -> Result<(), Failure> {
-        let listed = self.short_list.take().map(|it| it.listed);
+        let listed = self.short_list.take().map(|list| list.listed);
         let listed = listed.expect("the step needs a short list");
         let survivors: Vec<_> = self.survivors(&listed).collect();
         let (first, wait) = (
@@ -232,7 +235,7 @@ impl Run<'_> {
         let runs = |id: &NodeId| self.cluster_id(*id).is_some();
         let is_silent = |id: &&NodeId| {
             self.status(**id)
-                .is_some_and(|it| it.other_cluster.is_none())
+                .is_some_and(|log| log.other_cluster.is_none())
         };
         let mut nodes = listed.iter().chain(survivors).filter(|id| runs(id));
         match nodes.find(is_silent) {

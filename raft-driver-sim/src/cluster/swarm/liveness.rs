@@ -115,10 +115,10 @@ impl Run<'_> {
     }
 
     pub(super) fn elect(&mut self) -> Result<(), Failure> {
-        self.wait(Promise::Elects, 0, &mut |it| {
-            it.leader()
+        self.wait(Promise::Elects, 0, &mut |run| {
+            run.leader()
                 .is_none()
-                .then(|| format!("{:?} have no healthy leader", it.healthy()))
+                .then(|| format!("{:?} have no healthy leader", run.healthy()))
         })
     }
 
@@ -126,8 +126,11 @@ impl Run<'_> {
         self.set_load(load);
         let applied = self.cluster.node_ids().map(|id| self.applied(id));
         let goal = applied.max().unwrap_or_default();
-        self.wait(Promise::CatchesUp, CATCH_UP_TIMEOUTS, &mut |it| {
-            let node = it.healthy().into_iter().find(|id| it.applied(*id) < goal)?;
+        self.wait(Promise::CatchesUp, CATCH_UP_TIMEOUTS, &mut |run| {
+            let node = run
+                .healthy()
+                .into_iter()
+                .find(|id| run.applied(*id) < goal)?;
             Some(format!("node {node} has not applied entry {goal}"))
         })?;
         if self.plan.disks != Disks::Ample {
@@ -142,15 +145,15 @@ impl Run<'_> {
             self.clients.submitted(),
             BACKOFF_TIMEOUTS + RESPONSE_TIMEOUTS,
         );
-        self.wait(Promise::Answers, limit, &mut |it| {
-            it.healthy().into_iter().find_map(|node| {
-                let id = it
+        self.wait(Promise::Answers, limit, &mut |run| {
+            run.healthy().into_iter().find_map(|node| {
+                let id = run
                     .clients
-                    .oldest(&it.cluster, node)
+                    .oldest(&run.cluster, node)
                     .filter(|id| *id < next)?;
-                let is_exempt = (it.cluster)
-                    .exempts(Exemption::FullDisk, it.is_blocked_by_full_disk(node))
-                    || (it.cluster).exempts(Exemption::StuckFollower, it.is_stuck(node));
+                let is_exempt = (run.cluster)
+                    .exempts(Exemption::FullDisk, run.is_blocked_by_full_disk(node))
+                    || (run.cluster).exempts(Exemption::StuckFollower, run.is_stuck(node));
                 (!is_exempt).then(|| format!("node {node} has not completed command {id}"))
             })
         })?;
@@ -161,7 +164,7 @@ impl Run<'_> {
     /// and the reserve. A member that only believes so must not excuse itself.
     pub(super) fn is_full(&self, node: NodeId) -> bool {
         let log = self.cluster.disk(node).files("log/");
-        self.reports_full_disk(node) && self.lacks_space(node, log.iter().map(|it| it.1).sum())
+        self.reports_full_disk(node) && self.lacks_space(node, log.iter().map(|file| file.1).sum())
     }
 
     /// The same, but a compaction of the log may still help.
@@ -172,7 +175,7 @@ impl Run<'_> {
     /// Whether the simulated disk could not hold another copy of the state and the reserve, even with `freed` more bytes.
     pub(super) fn lacks_space(&self, node: NodeId, freed: u64) -> bool {
         let disk = self.cluster.disk(node);
-        let size = |folder| disk.files(folder).iter().map(|it| it.1).sum::<u64>();
+        let size = |folder| disk.files(folder).iter().map(|file| file.1).sum::<u64>();
         let states = self
             .operator
             .members()
@@ -185,7 +188,13 @@ impl Run<'_> {
 
     pub(super) fn reports_full_disk(&self, node: NodeId) -> bool {
         let member = self.cluster.member(node);
-        member.is_some_and(|it| it.member().stats().log.is_some_and(|log| !log.has_room))
+        member.is_some_and(|running| {
+            running
+                .member()
+                .stats()
+                .log
+                .is_some_and(|log| !log.has_room)
+        })
     }
 
     /// Whether full disks keep the writes of this node from being committed and applied.
@@ -210,7 +219,7 @@ impl Run<'_> {
 
     /// Where the clients of a node go. If it refuses them because of its state, another member must serve them.
     pub(super) fn server_for(&self, node: NodeId) -> NodeId {
-        let refuses = |id: &NodeId| self.cluster.view(*id).map(|it| it.has_wrong_state);
+        let refuses = |id: &NodeId| self.cluster.view(*id).map(|view| view.has_wrong_state);
         if refuses(&node) != Some(true) {
             return node;
         }
@@ -261,13 +270,13 @@ impl Run<'_> {
 
     /// Every healthy member says that it is ready, unless its disk is full.
     fn expect_readiness(&mut self) -> Result<(), Failure> {
-        self.wait(Promise::ReportsHealth, CATCH_UP_TIMEOUTS, &mut |it| {
-            it.healthy().into_iter().find_map(|node| {
-                let node = it.server_for(node);
-                let log = it.cluster.member(node)?.member().stats().log?;
+        self.wait(Promise::ReportsHealth, CATCH_UP_TIMEOUTS, &mut |run| {
+            run.healthy().into_iter().find_map(|node| {
+                let node = run.server_for(node);
+                let log = run.cluster.member(node)?.member().stats().log?;
                 let is_full =
-                    log.cannot_commit == Some(Cause::DiskFull) && it.is_blocked_by_full_disk(node);
-                (!log.is_ready(node) && !it.cluster.exempts(Exemption::FullDisk, is_full))
+                    log.cannot_commit == Some(Cause::DiskFull) && run.is_blocked_by_full_disk(node);
+                (!log.is_ready(node) && !run.cluster.exempts(Exemption::FullDisk, is_full))
                     .then(|| format!("node {node} does not say that it is ready: {log:?}"))
             })
         })
@@ -279,15 +288,15 @@ impl Run<'_> {
         self.finish_commands()?;
         let healthy = self.healthy();
         let node = self.dice.pick(&healthy);
-        self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |it| {
-            if it.majority_awaits_export() == Some(true) {
-                it.make_space_for_exports();
+        self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |run| {
+            if run.majority_awaits_export() == Some(true) {
+                run.make_space_for_exports();
             }
-            let is_stuck = it
+            let is_stuck = run
                 .cluster
-                .exempts(Exemption::StuckFollower, it.is_stuck(node));
-            let node = it.leader().filter(|_| is_stuck).unwrap_or(node);
-            (!it.has_responded(node, write))
+                .exempts(Exemption::StuckFollower, run.is_stuck(node));
+            let node = run.leader().filter(|_| is_stuck).unwrap_or(node);
+            (!run.has_responded(node, write))
                 .then(|| format!("node {node} has not completed {name}"))
         })
     }
@@ -314,11 +323,11 @@ impl Run<'_> {
             return false;
         };
         let log = self.log_status(leader);
-        let is_unfit = |it: &MemberStatus| {
-            !it.votes
-                || it.id == leader
-                || log.differing.contains(&it.id)
-                || self.minority.faulty.contains(&it.id)
+        let is_unfit = |status: &MemberStatus| {
+            !status.votes
+                || status.id == leader
+                || log.differing.contains(&status.id)
+                || self.minority.faulty.contains(&status.id)
         };
         self.leader() == Some(leader) && log.members.iter().all(is_unfit)
     }
@@ -330,13 +339,13 @@ impl Run<'_> {
             let node = preferred
                 .filter(|id| healthy.contains(id))
                 .unwrap_or(healthy[0]);
-            let pending = |it: &mut Self| {
-                it.request_change(node);
-                (it.operator.change == Some(change)).then(|| format!("{change:?} is not done"))
+            let pending = |run: &mut Self| {
+                run.request_change(node);
+                (run.operator.change == Some(change)).then(|| format!("{change:?} is not done"))
             };
-            self.wait(Promise::ChangesMembers, CHANGE_TIMEOUTS, &mut |it| {
-                let is_stuck = it.leader_has_no_successor();
-                pending(it).filter(|_| !it.cluster.exempts(Exemption::NoTrustedVoter, is_stuck))
+            self.wait(Promise::ChangesMembers, CHANGE_TIMEOUTS, &mut |run| {
+                let is_stuck = run.leader_has_no_successor();
+                pending(run).filter(|_| !run.cluster.exempts(Exemption::NoTrustedVoter, is_stuck))
             })?;
             if self.operator.change == Some(change) {
                 self.repair_all();
@@ -353,16 +362,16 @@ impl Run<'_> {
     fn expect_removal_known(&mut self, node: NodeId) -> Result<(), Failure> {
         self.cluster.disk(node).undo_damage();
         self.start(node);
-        self.wait(Promise::LearnsRemoval, LEARN_REMOVAL_TIMEOUTS, &mut |it| {
-            let peers = &it.cluster.host(node).peers;
+        self.wait(Promise::LearnsRemoval, LEARN_REMOVAL_TIMEOUTS, &mut |run| {
+            let peers = &run.cluster.host(node).peers;
             // A node does not connect to former members, and cannot know that one of them has been added again.
-            let removed = it.cluster.member(node)?.member();
+            let removed = run.cluster.member(node)?.member();
             let is_known = |id: &NodeId| peers.contains(id) && !removed.is_former_member(*id);
-            let can_ask = it.healthy().iter().any(is_known);
+            let can_ask = run.healthy().iter().any(is_known);
             // A node with an empty log has never been a member.
-            let has_log = it.cluster.member(node)?.member().state().log()?.has_base();
-            let is_unaware = has_log && !it.cluster.view(node)?.removed;
-            (is_unaware && !it.cluster.exempts(Exemption::NoKnownPeer, !can_ask))
+            let has_log = run.cluster.member(node)?.member().state().log()?.has_base();
+            let is_unaware = has_log && !run.cluster.view(node)?.removed;
+            (is_unaware && !run.cluster.exempts(Exemption::NoKnownPeer, !can_ask))
                 .then(|| format!("node {node} does not know that it was removed"))
         })?;
         self.dispose_of_removed(node);
@@ -399,12 +408,12 @@ impl Run<'_> {
     pub(super) fn expect_compaction(&mut self, node: NodeId) -> Result<(), Failure> {
         let (applied, mut reply) = (self.applied(node), None);
         let token = self.cluster.admin(node, Admin::Compact);
-        self.wait(Promise::FreesSpace, RESPONSE_TIMEOUTS, &mut |it| {
-            reply = it.cluster.reply(token);
+        self.wait(Promise::FreesSpace, RESPONSE_TIMEOUTS, &mut |run| {
+            reply = run.cluster.reply(token);
             (reply.is_none()).then(|| format!("node {node} has not compacted its log"))
         })?;
         let member = self.cluster.member(node);
-        let base = member.and_then(|it| Some(it.member().state().log()?.base().index));
+        let base = member.and_then(|running| Some(running.member().state().log()?.base().index));
         match reply {
             Some(Reply::Compacted(Ok(through))) if applied <= through && Some(through) <= base => {
                 Ok(())
@@ -428,13 +437,13 @@ impl Run<'_> {
 
     /// After all values are deleted, two segments and a snapshot remain.
     fn expect_free_space(&mut self) -> Result<(), Failure> {
-        let largest_state = |it: &Self| {
-            let members = it
+        let largest_state = |run: &Self| {
+            let members = run
                 .healthy()
                 .into_iter()
-                .filter_map(|id| it.cluster.member(id));
+                .filter_map(|id| run.cluster.member(id));
             members
-                .map(|it| it.machine().replica().state().ledger().bytes())
+                .map(|running| running.machine().replica().state().ledger().bytes())
                 .max()
         };
         let before = largest_state(self);
@@ -465,8 +474,9 @@ impl Run<'_> {
             let snapshots = self.cluster.disk(node).files("snapshots/").into_iter();
             let mut faulty = self.minority.faulty.iter();
             let is_offered = faulty.any(|id| self.cluster.disk(*id).is_filled());
-            let export = snapshots.map(|it| it.1).max().filter(|_| is_offered);
-            let unnoticed = unnoticed + export.map_or(0, |it| it + self.plan.retained_log(it));
+            let export = snapshots.map(|file| file.1).max().filter(|_| is_offered);
+            let unnoticed =
+                unnoticed + export.map_or(0, |bytes| bytes + self.plan.retained_log(bytes));
             let is_unnoticed =
                 self.plan.hides_size && self.plan.has_database(node) && used <= bound + unnoticed;
             if used > bound && !self.cluster.exempts(Exemption::NoSizeHint, is_unnoticed) {

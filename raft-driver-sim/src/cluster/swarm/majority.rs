@@ -48,13 +48,13 @@ impl Run<'_> {
     pub(super) fn applied(&self, node: NodeId) -> LogIndex {
         self.cluster
             .member(node)
-            .map_or(LogIndex(0), |it| it.machine().applied())
+            .map_or(LogIndex(0), |running| running.machine().applied())
     }
 
     pub(super) fn last(&self, node: NodeId) -> LogIndex {
-        self.cluster
-            .member(node)
-            .map_or(LogIndex(0), |it| it.member().state().last_log().index)
+        self.cluster.member(node).map_or(LogIndex(0), |running| {
+            running.member().state().last_log().index
+        })
     }
 
     /// A leader without a fault whom all healthy members follow.
@@ -123,7 +123,10 @@ impl Run<'_> {
 
     /// Whether the running process of a node has taken the branch of this name.
     pub(super) fn has_marker(&self, node: NodeId, marker: &str) -> bool {
-        let markers = self.cluster.member(node).map(|it| it.member().markers());
+        let markers = self
+            .cluster
+            .member(node)
+            .map(|running| running.member().markers());
         let (names, bits) = markers.unwrap_or_default();
         (0..)
             .zip(names)
@@ -260,10 +263,14 @@ struct Progress {
 /// Whether a member has received a chunk of a large transfer, or has advanced and still lags behind where another member was before.
 /// Only those count that have yet to apply the `backlog`.
 fn has_progressed(before: &[Progress], after: &[Progress], backlog: Option<LogIndex>) -> bool {
-    let end = before.iter().map(|it| it.last).max().unwrap_or_default();
+    let end = before
+        .iter()
+        .map(|progress| progress.last)
+        .max()
+        .unwrap_or_default();
     before
         .iter()
         .zip(after)
-        .filter(|(old, _)| backlog.is_none_or(|it| old.applied < it))
+        .filter(|(old, _)| backlog.is_none_or(|index| old.applied < index))
         .any(|(old, new)| new.chunks > old.chunks || new != old && new.last < end)
 }

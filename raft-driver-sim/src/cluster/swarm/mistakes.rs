@@ -85,8 +85,8 @@ impl Run<'_> {
             reached.retain(|id| *id != own && self.healthy().contains(id));
             reached.retain(|id| self.cluster.host(machine).peers.contains(id));
             if self.plan.has_names && !reached.is_empty() {
-                self.wait(Promise::ReportsHealth, REPORT_TIMEOUTS, &mut |it| {
-                    let reports = |id: &NodeId| it.log_status(*id).other_cluster.is_some();
+                self.wait(Promise::ReportsHealth, REPORT_TIMEOUTS, &mut |run| {
+                    let reports = |id: &NodeId| run.log_status(*id).other_cluster.is_some();
                     (!reached.iter().any(reports))
                         .then(|| format!("none of {reached:?} reports the rehearsal"))
                 })?;

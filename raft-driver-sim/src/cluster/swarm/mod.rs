@@ -201,7 +201,7 @@ impl Swarm {
 
     /// Runs to the end, or to the first violated invariant.
     pub fn run(&self, observer: Option<&mut dyn Observer>) -> (Totals, Result<(), Failure>) {
-        let (run, result) = self.play(observer.map(|it| it as _));
+        let (run, result) = self.play(observer.map(|observer| observer as _));
         (run.totals(), result)
     }
 

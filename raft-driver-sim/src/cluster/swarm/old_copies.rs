@@ -73,8 +73,8 @@ impl Run<'_> {
     pub(super) fn copy_directory(&mut self, node: NodeId) {
         let number = self.cluster.kept().len();
         self.cluster.keep_directory(node);
-        let member = self.cluster.member(node).map(|it| it.member());
-        if member.is_some_and(|it| it.state().membership().voters().eq([node])) {
+        let member = self.cluster.member(node).map(|running| running.member());
+        if member.is_some_and(|member| member.state().membership().voters().eq([node])) {
             let numbers = number..self.cluster.kept().len();
             self.old_copies.of_only_voter.extend(numbers);
         }
@@ -123,13 +123,13 @@ impl Run<'_> {
             .flat_map(|voter| before.keys().map(|node| (*voter, *node)))
             .filter(|(voter, node)| voter != node)
             .collect();
-        self.wait(Promise::Durable, STORING_TIMEOUTS, &mut |it| {
-            pairs.retain(|&(voter, node)| !it.has_witnessed(voter, node, before[&node]));
+        self.wait(Promise::Durable, STORING_TIMEOUTS, &mut |run| {
+            pairs.retain(|&(voter, node)| !run.has_witnessed(voter, node, before[&node]));
             let &(voter, node) = pairs.iter().find(|(voter, node)| {
-                let is_full = it.is_full(*voter) || it.is_full(*node);
-                !it.cluster.exempts(Exemption::FullDisk, is_full)
+                let is_full = run.is_full(*voter) || run.is_full(*node);
+                !run.cluster.exempts(Exemption::FullDisk, is_full)
             })?;
-            let stored = it.cluster.stored_counter(voter, Some(node));
+            let stored = run.cluster.stored_counter(voter, Some(node));
             Some(format!(
                 "node {voter} has {stored:?} for node {node}, which has gone beyond {:?}",
                 before[&node]
@@ -140,7 +140,7 @@ impl Run<'_> {
     /// Whether a voter has stored a later counter than this one. It must then recognize any copy that was taken before.
     fn has_witnessed(&mut self, voter: NodeId, node: NodeId, (disk, counter): Counter) -> bool {
         let stored = self.cluster.stored_counter(voter, Some(node));
-        let is_later = stored.is_some_and(|it| it.0 == disk && it.1 > counter);
+        let is_later = stored.is_some_and(|stored| stored.0 == disk && stored.1 > counter);
         if is_later && let Some(saved) = self.old_copies.saved.get_mut(&node) {
             saved.witnesses.insert(self.cluster.host(voter).disk);
         }
@@ -270,11 +270,11 @@ impl Run<'_> {
     }
 
     pub(super) fn check_copy_is_ignored(&self) -> Result<(), Failure> {
-        let is_counted = |it: &&Meeting| {
-            let witness = self.cluster.member(it.witness);
-            let contact = witness.and_then(|witness| witness.member().contact(it.node));
-            self.cluster.host(it.node).disk == it.disk
-                && contact.is_some_and(|c| c.heard > it.since)
+        let is_counted = |meeting: &&Meeting| {
+            let witness = self.cluster.member(meeting.witness);
+            let contact = witness.and_then(|witness| witness.member().contact(meeting.node));
+            self.cluster.host(meeting.node).disk == meeting.disk
+                && contact.is_some_and(|contact| contact.heard > meeting.since)
         };
         match self.old_copies.late.as_ref().filter(is_counted) {
             Some(Meeting { node, witness, .. }) => {
@@ -288,7 +288,11 @@ impl Run<'_> {
 
     /// No other fault may look like an old copy, and no fault of the swarm may look like a replaced entry.
     pub(super) fn check_no_false_alarm(&self, node: NodeId) -> Result<(), Failure> {
-        if let Some(error) = self.cluster.error(node).filter(|it| it.contains(DIVERGED)) {
+        if let Some(error) = self
+            .cluster
+            .error(node)
+            .filter(|error| error.contains(DIVERGED))
+        {
             let text = format!("node {node} has stopped: {error}");
             return Err(self.cluster.broken(Promise::Durable, text));
         }

@@ -160,7 +160,7 @@ impl Operator {
             self.learners
                 .retain(|id| !self.voters.contains(id) && !self.removed.contains(id));
         }
-        self.rest = Some(rest).filter(|it| !it.is_done());
+        self.rest = Some(rest).filter(|plan| !plan.is_done());
         replaced
     }
 

@@ -124,7 +124,7 @@ impl Run<'_> {
             Step::Fault(Target::Leader, fault) => self
                 .cluster
                 .leader()
-                .is_some_and(|it| self.may_inject(it, fault)),
+                .is_some_and(|leader| self.may_inject(leader, fault)),
             Step::Loss(node, _) => {
                 operator.established().contains(&node) && self.may_lose_disk(node)
             }

@@ -313,7 +313,7 @@ impl Plan {
         ] {
             if !table[key]
                 .as_integer()
-                .is_some_and(|it| range.contains(&it))
+                .is_some_and(|value| range.contains(&value))
             {
                 let (least, most) = range.into_inner();
                 return Err(format!("`{key}` must be from {least} to {most}"));

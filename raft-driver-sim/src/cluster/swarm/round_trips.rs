@@ -35,10 +35,10 @@ impl Run<'_> {
         self.set_load(Load::Light(4));
         self.lengthen_round_trips(&machines, percent);
         let timeout = self.plan.timeout();
-        self.expect_needed_timeout(|it| it > Some(timeout))?;
+        self.expect_needed_timeout(|needed| needed > Some(timeout))?;
         self.expect_no_election(&tenure, 0, "among equally distant nodes")?;
         self.lengthen_round_trips(&machines, 0);
-        self.expect_needed_timeout(|it| it.is_none())?;
+        self.expect_needed_timeout(|needed| needed.is_none())?;
         self.phase = Phase::Recovering;
         Ok(())
     }
@@ -49,8 +49,11 @@ impl Run<'_> {
     ) -> Result<(), Failure> {
         self.pass(self.plan.timeout() * STATUS_TIMEOUTS)?;
         for node in self.healthy() {
-            let stats = self.cluster.member(node).map(|it| it.member().stats());
-            if let Some(needed) = stats.map(|it| it.needed_election_timeout)
+            let stats = self
+                .cluster
+                .member(node)
+                .map(|running| running.member().stats());
+            if let Some(needed) = stats.map(|stats| stats.needed_election_timeout)
                 && !is_right(needed)
             {
                 let text = format!("node {node} says that its links need a timeout of {needed:?}");

@@ -39,14 +39,15 @@ impl Run<'_> {
         self.cluster.heal(node);
         let state = without_fingerprint(node, node, self.cluster.disk(node));
         let (count, mut backup) = (state.ledger().count(), Vec::new());
-        let written = Replica::open(state).and_then(|mut it| it.salvage()?.0(&mut backup));
+        let written =
+            Replica::open(state).and_then(|mut replica| replica.salvage()?.0(&mut backup));
         let restored = match written {
             // A power cut has taken it back to before its first import.
             Err(_) if count == 0 => Ok(()),
             Err(error) => Err((Promise::Runs, error.to_string())),
             Ok(()) => self
                 .restore(&backup, count, restoring)
-                .map_err(|it| (it.promise, it.explanation)),
+                .map_err(|failure| (failure.promise, failure.explanation)),
         };
         restored.map_err(|(invariant, text)| {
             let text = format!("in the cluster that is restored from node {node}: {text}");

@@ -36,9 +36,12 @@ impl Run<'_> {
     /// A node that is still a member is only reached at the address that it had.
     pub(super) fn may_scale_up_elsewhere(&self, node: NodeId) -> bool {
         let leader = self.cluster.leader().and_then(|id| self.cluster.member(id));
-        let has_left = leader.map(|it| it.member()).is_some_and(|it| {
-            it.is_former_member(node) && it.state().membership().since() <= it.state().commit()
-        });
+        let has_left = leader
+            .map(|running| running.member())
+            .is_some_and(|member| {
+                member.is_former_member(node)
+                    && member.state().membership().since() <= member.state().commit()
+            });
         self.plan.real_transport && !self.plan.has_names && self.may_scale_up(node) && has_left
     }
 
@@ -76,7 +79,7 @@ impl Run<'_> {
     /// never joins.
     pub(super) fn check_scaling(&self, node: NodeId) -> Result<(), Failure> {
         let member = self.cluster.member(node).filter(|_| self.plan.scales);
-        let Some(state) = member.map(|it| it.member().state()) else {
+        let Some(state) = member.map(|running| running.member().state()) else {
             return Ok(());
         };
         let members = state.membership();

@@ -72,7 +72,10 @@ impl Search {
             script.seed = seed;
             let (run, result) = script.replay(None);
             self.budget = self.budget.saturating_sub(COST_OF_RUN + run.cluster.turns);
-            if let Some(failure) = result.err().filter(|it| is_similar(it, &self.failure)) {
+            if let Some(failure) = result
+                .err()
+                .filter(|failure| is_similar(failure, &self.failure))
+            {
                 script.steps = run.steps;
                 self.best = script;
                 self.failure = failure;
@@ -89,7 +92,7 @@ impl Search {
             let mut begin = 0;
             while begin < self.best.steps.len() {
                 let end = (begin + group).min(self.best.steps.len());
-                if !self.keeps(|it| drop(it.steps.drain(begin..end))) {
+                if !self.keeps(|script| drop(script.steps.drain(begin..end))) {
                     begin += group;
                 }
             }
@@ -99,12 +102,12 @@ impl Search {
 
     /// Resets all settings to their defaults, or else one at a time.
     fn simpler_cluster(&mut self) {
-        self.keeps(|it| it.plan = Plan::default());
+        self.keeps(|script| script.plan = Plan::default());
         for key in self.best.plan.to_table().keys() {
             let mut table = self.best.plan.to_table();
             table.remove(key);
             if let Ok(plan) = table.try_into() {
-                self.keeps(|it| it.plan = plan);
+                self.keeps(|script| script.plan = plan);
             }
         }
     }
@@ -114,9 +117,10 @@ impl Search {
         while let Some(&step) = self.best.steps.get(index) {
             if let (Step::Wait(first), Some(&Step::Wait(second))) =
                 (step, self.best.steps.get(index + 1))
-                && self.keeps(|it| {
+                && self.keeps(|script| {
                     drop(
-                        it.steps
+                        script
+                            .steps
                             .splice(index..index + 2, [Step::Wait(first + second)]),
                     )
                 })
@@ -125,7 +129,7 @@ impl Search {
             }
             if !simpler(step)
                 .into_iter()
-                .any(|step| self.keeps(|it| it.steps[index] = step))
+                .any(|step| self.keeps(|script| script.steps[index] = step))
             {
                 index += 1;
             }
@@ -140,7 +144,7 @@ fn simpler(step: Step) -> Vec<Step> {
     let whole_millis = |time: Duration| Duration::from_millis(time.as_millis() as u64);
     match step {
         Step::Wait(time) => [time / 2, time]
-            .map(|it| Step::Wait(whole_millis(it)))
+            .map(|time| Step::Wait(whole_millis(time)))
             .into(),
         Step::Load(Load::Busy | Load::Queue) => vec![Step::Load(Load::Light(1))],
         Step::Expect(Check::StableLeader(load, periods, percent, idle)) => {
@@ -157,7 +161,8 @@ fn simpler(step: Step) -> Vec<Step> {
 fn is_similar(a: &Failure, b: &Failure) -> bool {
     let words = |failure: &Failure| -> Vec<String> {
         let words = failure.explanation.split_whitespace();
-        let without_numbers = words.filter(|word| !word.contains(|it: char| it.is_ascii_digit()));
+        let without_numbers =
+            words.filter(|word| !word.contains(|character: char| character.is_ascii_digit()));
         without_numbers.map(str::to_owned).collect()
     };
     a.promise == b.promise && words(a) == words(b)

@@ -101,13 +101,13 @@ impl Run<'_> {
     /// The load may exceed what these disks can store, but the leader takes commands from every member. One that the majority does not
     /// need may fall behind, and then gets its results late.
     fn expect_fair_shares(&mut self, limit: Duration) -> Result<(), Failure> {
-        let oldest = |it: &mut Self, node| it.clients.oldest_unapplied(&it.cluster, node);
+        let oldest = |run: &mut Self, node| run.clients.oldest_unapplied(&run.cluster, node);
         let nodes = self.healthy().into_iter();
         let commands = Vec::from_iter(nodes.filter_map(|id| Some((id, oldest(self, id)?))));
         let turns = self.operator.members().len().div_ceil(MEMBERS_PER_LIMIT);
-        self.pass_until(limit * turns as u32, |it| {
+        self.pass_until(limit * turns as u32, |this| {
             let mut commands = commands.iter();
-            let (node, id) = commands.find(|(node, id)| oldest(it, *node) == Some(*id))?;
+            let (node, id) = commands.find(|(node, id)| oldest(this, *node) == Some(*id))?;
             Some(format!(
                 "command {id} of node {node} has not run under load"
             ))
@@ -136,8 +136,8 @@ impl Run<'_> {
     ) -> Result<(), Failure> {
         let (began, snapshots) = (self.cluster.now(), self.snapshots_received());
         let (backlog, mut since) = (self.cluster.agreement.commit(), began);
-        let lowest = |it: &Self| {
-            let applied = it.healthy().into_iter().map(|id| it.applied(id));
+        let lowest = |run: &Self| {
+            let applied = run.healthy().into_iter().map(|id| run.applied(id));
             applied.fold(backlog, LogIndex::min)
         };
         let mut reached = lowest(self);
@@ -166,7 +166,7 @@ impl Run<'_> {
 
     pub(super) fn keeps_slow_leader(&self, node: NodeId) -> bool {
         let member = self.cluster.member(node);
-        member.is_some_and(|it| it.member().settings().keep_slow_leader)
+        member.is_some_and(|running| running.member().settings().keep_slow_leader)
     }
 
     /// Gives the leader a past in which each follower has lagged for a moment. That must not count against them for ever.

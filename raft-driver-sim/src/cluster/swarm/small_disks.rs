@@ -50,9 +50,12 @@ impl Run<'_> {
                 && self.log_status(*id).waits_for.is_none()
                 && !self.is_full_for_now(*id)
         };
-        states.max_by_key(|it| it.last_log()).is_some_and(|it| {
-            it.membership().voters().filter(can_store).count() >= it.membership().majority()
-        })
+        states
+            .max_by_key(|state| state.last_log())
+            .is_some_and(|state| {
+                state.membership().voters().filter(can_store).count()
+                    >= state.membership().majority()
+            })
     }
 
     /// A member keeps the files that lack its cluster id, because they may be the only copy. A small disk has no space for them.
@@ -82,8 +85,10 @@ impl Run<'_> {
         }
         for node in members {
             let (disk, capacity) = (self.cluster.disk(node), self.plan.capacity(node));
-            let is_freed =
-                || disk.used() <= capacity / 2 && disk.with_database(|it| it.is_durably_empty());
+            let is_freed = || {
+                disk.used() <= capacity / 2
+                    && disk.with_database(|stored| stored.is_durably_empty())
+            };
             if disk.is_unlimited() && is_freed() {
                 disk.set_capacity(capacity);
             }
@@ -97,11 +102,11 @@ impl Run<'_> {
         self.finish_commands()?;
         self.catch_up(Load::None)?;
         let (healthy, reserve) = (self.healthy(), self.plan.least_reserve());
-        let fill = |it: &mut Self, left| {
+        let fill = |run: &mut Self, left| {
             healthy
                 .iter()
-                .for_each(|id| it.cluster.disk(*id).take_free_space(left));
-            it.pass(MEASURE_TIME)
+                .for_each(|id| run.cluster.disk(*id).take_free_space(left));
+            run.pass(MEASURE_TIME)
         };
         self.pass(MEASURE_TIME)?;
         let is_full = healthy.iter().any(|id| self.is_full_for_now(*id));
@@ -118,10 +123,10 @@ impl Run<'_> {
             self.pass(self.plan.timeout())?;
         }
         self.forget_commands()?;
-        self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |it| {
-            let mut servers = healthy.iter().map(|id| it.server_for(*id));
-            let node = servers.find(|id| !it.clients.have_read.contains(id))?;
-            it.clients.read(&mut it.cluster, node);
+        self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |run| {
+            let mut servers = healthy.iter().map(|id| run.server_for(*id));
+            let node = servers.find(|id| !run.clients.have_read.contains(id))?;
+            run.clients.read(&mut run.cluster, node);
             Some(format!("node {node} serves no read on a filled disk"))
         })?;
         for node in healthy {
@@ -154,8 +159,8 @@ impl Run<'_> {
         let (tenure, size) = (self.tenure(), self.plan.capacity(node));
         self.oversized_write = size;
         (self.clients).write(&mut self.cluster, node, Write::pad(size as usize));
-        self.wait(Promise::Answers, OVERSIZED_TIMEOUTS, &mut |it| {
-            (!it.clients.is_idle(&it.cluster, node))
+        self.wait(Promise::Answers, OVERSIZED_TIMEOUTS, &mut |run| {
+            (!run.clients.is_idle(&run.cluster, node))
                 .then(|| format!("node {node} has not ended a write of {size} bytes"))
         })?;
         self.expect_responses()?;

@@ -150,9 +150,9 @@ impl Run<'_> {
         self.set_load(load);
         let (slow, timeout) = (self.minority.slow.clone(), self.plan.timeout());
         self.avoided.clone_from(&slow);
-        let received = |it: &Self| {
+        let received = |run: &Self| {
             slow.first()
-                .map_or(0, |id| it.cluster.counts(*id).snapshots)
+                .map_or(0, |id| run.cluster.counts(*id).snapshots)
         };
         let before = received(self);
         for period in 0..periods {

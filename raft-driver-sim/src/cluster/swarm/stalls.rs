@@ -43,8 +43,8 @@ impl Run<'_> {
             .leader()
             .filter(|id| !self.cluster.disk(*id).is_unlimited());
         let members = leader.map(|id| self.log_status(id).members);
-        let mut troubles = members.into_iter().flatten().map(|it| it.trouble);
-        let is_advised = troubles.any(|it| it == Some(Cause::LeaderDiskTooSmall));
+        let mut troubles = members.into_iter().flatten().map(|status| status.trouble);
+        let is_advised = troubles.any(|cause| cause == Some(Cause::LeaderDiskTooSmall));
         if self.cluster.exempts(Exemption::PausesWrites, is_advised) {
             self.set_load(Load::Light(4));
         }

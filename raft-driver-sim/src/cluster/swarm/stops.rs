@@ -50,7 +50,7 @@ impl Stop {
         work: Option<Work>,
     ) {
         cluster.host_mut(node).told_to_stop = Some(cluster.now());
-        let is_first = !latest.is_some_and(|it| it.is_under_way(cluster, node));
+        let is_first = !latest.is_some_and(|stop| stop.is_under_way(cluster, node));
         if cluster.host(node).runs() && (is_first || work.is_none()) {
             let limit = cluster.host(node).settings.config.election_timeout() * DRAIN_TIMEOUTS;
             *latest = Some(Stop {
@@ -138,11 +138,15 @@ impl Run<'_> {
 
     fn fill_leader_and_save(&mut self, leader: NodeId) -> Result<(), Failure> {
         let (disk, timeout) = (self.cluster.disk(leader), self.plan.timeout());
-        let snapshot: u64 = disk.files("snapshots/").iter().map(|it| it.1).sum();
+        let snapshot: u64 = disk.files("snapshots/").iter().map(|file| file.1).sum();
         // That is too little for another snapshot and the reserve, but enough for a write.
         let reserve = self.cluster.host(leader).settings.limits.segment();
         disk.take_free_space(snapshot + reserve / 2);
-        let stops = |it: &Self| it.cluster.view(leader).is_some_and(|it| it.handing_over);
+        let stops = |run: &Self| {
+            run.cluster
+                .view(leader)
+                .is_some_and(|view| view.handing_over)
+        };
         let end = self.cluster.now() + MEASURE_TIME + timeout * PROGRAM_TIMEOUTS;
         // A leader without a successor does not stop its program.
         while !stops(self) && self.cluster.now() < end {
@@ -151,8 +155,8 @@ impl Run<'_> {
         if stops(self) {
             let before = self.clients.count;
             self.clients.write(&mut self.cluster, leader, Write::pad(0));
-            self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |it| {
-                (it.clients.count == before)
+            self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |run| {
+                (run.clients.count == before)
                     .then(|| format!("node {leader} has not stored its program's last write"))
             })?;
         }

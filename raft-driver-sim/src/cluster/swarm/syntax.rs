@@ -323,11 +323,11 @@ macro_rules! word {
 
 // The narrower types keep the arithmetic on these numbers from overflowing.
 word! {
-    u32: |it| it.to_string(), |word| word.parse::<u16>().ok().filter(|it| *it <= 1_000).map(u32::from);
-    u64: |it| it.to_string(), |word| word.parse::<u32>().ok().map(u64::from);
-    NodeId: |it| it.0.to_string(), |word| word.parse().ok().map(NodeId);
-    Duration: |it| Span(it).to_string(), |word| word.parse().ok().map(|Span(it)| it).filter(|it| *it <= MAX_DURATION);
-    Lane: |it| format!("{it:?}").to_lowercase(), |word| {
-        crate::cluster::host::LANES.into_iter().find(|it| format!("{it:?}").eq_ignore_ascii_case(word))
+    u32: |value| value.to_string(), |word| word.parse::<u16>().ok().filter(|value| *value <= 1_000).map(u32::from);
+    u64: |value| value.to_string(), |word| word.parse::<u32>().ok().map(u64::from);
+    NodeId: |value| value.0.to_string(), |word| word.parse().ok().map(NodeId);
+    Duration: |value| Span(value).to_string(), |word| word.parse().ok().map(|Span(value)| value).filter(|value| *value <= MAX_DURATION);
+    Lane: |value| format!("{value:?}").to_lowercase(), |word| {
+        crate::cluster::host::LANES.into_iter().find(|value| format!("{value:?}").eq_ignore_ascii_case(word))
     };
 }

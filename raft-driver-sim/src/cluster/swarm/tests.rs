@@ -39,7 +39,7 @@ fn every_pair_of_features_is_drawn() {
     let drawn: Vec<_> = (1..=500).map(features).collect();
     for a in 0..8 {
         for b in 0..a {
-            assert!(drawn.iter().any(|it| it[a] && it[b]), "{a} and {b}");
+            assert!(drawn.iter().any(|draw| draw[a] && draw[b]), "{a} and {b}");
         }
     }
 }
@@ -125,7 +125,7 @@ fn aimed_faults_hit_every_window_and_replay_exactly_in_ci() {
         let (run, result) = Run::new(&script, None)
             .play(|run| Draw::new(run, Dice::new(seed, None), Style::Aimed).episodes(3));
         result.unwrap();
-        missed.retain(|it| !run.faults.contains_key(*it));
+        missed.retain(|name| !run.faults.contains_key(*name));
         if missed.is_empty() {
             script.steps.clone_from(&run.steps);
             let (again, _) = Script::parse(&script.print()).unwrap().replay(None);

@@ -126,7 +126,7 @@ impl Run<'_> {
         let is_wrong = |id: &NodeId| {
             self.cluster
                 .verdict(*id)
-                .is_some_and(|it| it.text.starts_with("healthy"))
+                .is_some_and(|verdict| verdict.text.starts_with("healthy"))
         };
         if let Some(wrong) = self.operator.members().into_iter().find(is_wrong)
             && !(self.cluster).exempts(Exemption::LateFault, self.is_struck_since(&before))
@@ -156,7 +156,10 @@ impl Run<'_> {
                 |at| self.cluster.now().since(at) < self.plan.timeout() * QUIET_TIMEOUTS;
             let vitals = Vitals {
                 starts: self.cluster.counts(id).starts,
-                disk_id: self.cluster.member(id).and_then(|it| it.member().disk()),
+                disk_id: self
+                    .cluster
+                    .member(id)
+                    .and_then(|running| running.member().disk()),
                 has_free_space: !self.reports_full_disk(id),
                 do_packets_fit: !(self.cluster.host(id).oversized_packet_at).is_some_and(is_recent),
             };
@@ -184,8 +187,9 @@ impl Run<'_> {
         }
         // A clone may have taken a member's place, and the other members may refuse their clients because of a wrong state.
         let members = self.operator.members();
-        let is_clone =
-            |it: &NodeId| !members.contains(it) && members.contains(&self.node_id_of(*it));
+        let is_clone = |machine: &NodeId| {
+            !members.contains(machine) && members.contains(&self.node_id_of(*machine))
+        };
         let clones = Vec::from_iter(self.running().into_iter().filter(is_clone));
         for node in members.into_iter().chain(clones) {
             if self.clients.is_idle(&self.cluster, node) {
@@ -234,7 +238,8 @@ impl Run<'_> {
             let mut survey = self.cluster.survey(machine, &stats, goal)?;
             survey.goal = survey.next_goal();
             let counts = |id: &NodeId| {
-                survey.member(*id).is_some_and(|it| it.votes) && survey.problem(*id).is_none()
+                survey.member(*id).is_some_and(|status| status.votes)
+                    && survey.problem(*id).is_none()
             };
             let verdict = survey.verdict();
             (verdict.tolerates > 0).then(|| Claim {
@@ -247,12 +252,15 @@ impl Run<'_> {
         Ok(goals
             .into_iter()
             .filter_map(claim)
-            .max_by_key(|it| it.tolerates))
+            .max_by_key(|claim| claim.tolerates))
     }
 
     /// The leader is often among them, because the others then need each other.
     fn choose_voters(&mut self, claim: &Claim) -> Vec<NodeId> {
-        let leader = self.cluster.leader().map(|it| self.node_id_of(it));
+        let leader = self
+            .cluster
+            .leader()
+            .map(|machine| self.node_id_of(machine));
         let mut chosen = Vec::from_iter(leader.filter(|_| !self.dice.one_in(3)));
         while chosen.len() < claim.tolerates {
             let mut rest = claim.counted.clone();
@@ -297,7 +305,9 @@ impl Run<'_> {
 
     fn commands_of(&self, machine: NodeId) -> u64 {
         let member = self.cluster.member(machine);
-        member.map_or(0, |it| it.machine().replica().state().ledger().count())
+        member.map_or(0, |running| {
+            running.machine().replica().state().ledger().count()
+        })
     }
 
     /// Whether a majority of the voters applies a command that follows all present entries.
@@ -314,8 +324,8 @@ impl Run<'_> {
             done.retain(|id| Some(self.commands_of(*id)) > earlier);
             let ids: BTreeSet<_> = done.iter().map(|id| self.node_id_of(*id)).collect();
             let mut members = done.iter().filter_map(|id| self.cluster.member(*id));
-            if members.any(|it| {
-                let members = it.member().state().membership();
+            if members.any(|running| {
+                let members = running.member().state().membership();
                 members.voters().filter(|id| ids.contains(id)).count() >= members.majority()
             }) {
                 return Ok(true);

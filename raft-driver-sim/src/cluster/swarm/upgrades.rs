@@ -26,20 +26,20 @@ impl Run<'_> {
     pub(super) fn expect_idle_cluster(&mut self) -> Result<(), Failure> {
         self.set_load(Load::None);
         self.finish_commands()?;
-        self.wait(Promise::ReleasesResults, RELEASE_TIMEOUTS, &mut |it| {
-            it.healthy().into_iter().find_map(|id| {
-                let replica = it.cluster.member(id)?.machine().replica();
+        self.wait(Promise::ReleasesResults, RELEASE_TIMEOUTS, &mut |run| {
+            run.healthy().into_iter().find_map(|id| {
+                let replica = run.cluster.member(id)?.machine().replica();
                 (replica.has_results_of(id)
-                    && !it
+                    && !run
                         .cluster
-                        .exempts(Exemption::SharedNodeId, it.cloned.contains(&id)))
+                        .exempts(Exemption::SharedNodeId, run.cloned.contains(&id)))
                 .then(|| format!("the idle node {id} holds results"))
             })
         })?;
-        self.wait(Promise::HoldsVersion, ACTIVATION_TIMEOUTS, &mut |it| {
-            let log = it.log_status(it.leader()?);
+        self.wait(Promise::HoldsVersion, ACTIVATION_TIMEOUTS, &mut |run| {
+            let log = run.log_status(run.leader()?);
             let is_new =
-                |id: &NodeId| it.healthy().contains(id) && it.cluster.binary(*id) == Binary::New;
+                |id: &NodeId| run.healthy().contains(id) && run.cluster.binary(*id) == Binary::New;
             let is_released = log.version_held_by.iter().all(is_new);
             (is_released && log.active_version < NEW_VERSION).then(|| {
                 format!(

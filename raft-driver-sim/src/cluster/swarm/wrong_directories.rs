@@ -76,8 +76,8 @@ impl Run<'_> {
         }
         self.cluster.heal(node);
         self.cluster.start(node);
-        let member = self.cluster.member(node).map(|it| it.member());
-        let has_data = |it: &&Member| it.identity().is_some() || it.view().term.0 > 0;
+        let member = self.cluster.member(node).map(|running| running.member());
+        let has_data = |member: &&Member| member.identity().is_some() || member.view().term.0 > 0;
         let disk = member.filter(has_data).and_then(Member::disk);
         self.attached = Some(Attached { disk, cluster_id });
         match self.excuse_of_directory(node, own_disk, is_undeclared) {
@@ -137,7 +137,7 @@ impl Run<'_> {
 
     fn has_stored_disk(&self, peer: NodeId, node: NodeId, disk: u64) -> bool {
         let stored = self.cluster.stored_counter(peer, Some(node));
-        stored.is_some_and(|it| it.0 == disk)
+        stored.is_some_and(|stored| stored.0 == disk)
     }
 
     fn has_stored_later(&self, peer: NodeId, node: NodeId, copy: &SimDir) -> bool {
@@ -145,8 +145,9 @@ impl Run<'_> {
     }
 
     fn knows_removal(&self, peer: NodeId, node: NodeId) -> bool {
-        let member = self.cluster.member(peer).map(|it| it.member());
-        self.operator.removed.contains(&node) && member.is_some_and(|it| it.is_former_member(node))
+        let member = self.cluster.member(peer).map(|running| running.member());
+        self.operator.removed.contains(&node)
+            && member.is_some_and(|member| member.is_former_member(node))
     }
 
     /// Lets the host run, often alone at first, and restarts another member beside it. The faults of the others continue.
@@ -188,7 +189,7 @@ impl Run<'_> {
         self.pass(timeout * CONTACT_TIMEOUTS)?;
         self.avoided.retain(|id| *id != node);
         let has_left = |(id, disk): &(&NodeId, u64)| {
-            let is_removed = self.cluster.view(**id).is_some_and(|it| it.removed);
+            let is_removed = self.cluster.view(**id).is_some_and(|view| view.removed);
             self.operator.change.is_none() && (is_removed || self.cluster.host(**id).disk != *disk)
         };
         match others.iter().zip(disks).find(has_left) {

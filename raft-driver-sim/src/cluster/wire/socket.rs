@@ -46,10 +46,12 @@ impl SendBuffer {
 
     /// The bytes that each unresolved neighbour holds, and until when.
     fn queues(&self, now: Time) -> impl Iterator<Item = (Time, usize)> {
-        self.neighbours.values().filter_map(move |it| match *it {
-            Neighbour::Unresolved { until, held } if now < until => Some((until, held)),
-            _ => None,
-        })
+        self.neighbours
+            .values()
+            .filter_map(move |neighbour| match *neighbour {
+                Neighbour::Unresolved { until, held } if now < until => Some((until, held)),
+                _ => None,
+            })
     }
 
     /// If the buffer is full, returns when it next has more space.

@@ -108,12 +108,13 @@ impl Connections {
     }
 
     fn side_of(&self, machine: usize, name: Connection) -> Option<Side> {
-        let is_it = |it: &Half, _: &Half| it.machine == Some(machine) && it.name == Some(name);
+        let is_it =
+            |half: &Half, _: &Half| half.machine == Some(machine) && half.name == Some(name);
         self.sides(is_it).pop()
     }
 
     pub(super) fn name(&mut self, side: Side) -> Option<&mut Option<Connection>> {
-        Some(&mut self.half(side).filter(|it| it.is_held)?.name)
+        Some(&mut self.half(side).filter(|half| half.is_held)?.name)
     }
 
     pub(super) fn connect(&mut self, machine: usize, name: Connection, address: SocketAddr) {
@@ -130,13 +131,13 @@ impl Connections {
     }
 
     pub(super) fn write(&mut self, machine: usize, name: Connection, bytes: &[u8]) -> usize {
-        let half = self.side_of(machine, name).and_then(|it| self.half(it));
-        let Some(half) = half.filter(|it| it.is_established) else {
+        let half = self.side_of(machine, name).and_then(|side| self.half(side));
+        let Some(half) = half.filter(|half| half.is_established) else {
             return 0;
         };
         let taken = bytes.len().min(SEND_BUFFER - half.buffered);
         let segments = bytes[..taken].chunks(SEGMENT);
-        (half.unsent).extend(segments.map(|it| Segment::Bytes(it.to_vec())));
+        (half.unsent).extend(segments.map(|segment| Segment::Bytes(segment.to_vec())));
         half.buffered += taken;
         half.is_blocked = taken < bytes.len();
         taken
@@ -156,13 +157,13 @@ impl Connections {
             true => half.unsent.push_back(Segment::Reset),
             false => half.unsent.clear(),
         }
-        if self.all[&side.0].halves.iter().all(|it| !it.is_held) {
+        if self.all[&side.0].halves.iter().all(|half| !half.is_held) {
             self.all.remove(&side.0);
         }
     }
 
     pub(super) fn stop(&mut self, machine: usize, is_announced: bool) {
-        for side in self.sides(|it, _| it.machine == Some(machine) && it.is_held) {
+        for side in self.sides(|half, _| half.machine == Some(machine) && half.is_held) {
             self.release(side, is_announced);
         }
     }
@@ -181,10 +182,12 @@ impl Connections {
 
     pub(super) fn restart_proxy(&mut self, machine: usize, how: Restart, until: Time) {
         self.restarts.insert(machine, (how, until));
-        let sides = self.sides(|it, _| it.machine == Some(machine) && it.is_held);
-        for side in sides.into_iter().filter(|it| it.1 == ACCEPTOR) {
+        let sides = self.sides(|half, _| half.machine == Some(machine) && half.is_held);
+        for side in sides.into_iter().filter(|side| side.1 == ACCEPTOR) {
             if how == Restart::KeepsConnections {
-                self.half(side).into_iter().for_each(|it| it.is_kept = true);
+                self.half(side)
+                    .into_iter()
+                    .for_each(|half| half.is_kept = true);
             } else {
                 self.tell(side, News::Closed);
                 self.tell((side.0, OPENER), News::Closed);
@@ -195,15 +198,15 @@ impl Connections {
     fn tell(&mut self, side: Side, news: News) {
         let machine = self
             .half(side)
-            .filter(|it| it.is_held)
-            .and_then(|it| it.machine);
-        self.news.extend(machine.map(|it| (it, side, news)));
+            .filter(|half| half.is_held)
+            .and_then(|half| half.machine);
+        self.news.extend(machine.map(|index| (index, side, news)));
     }
 
     /// Sends what the machine's connections hold.
     pub(super) fn transmit(&mut self, wires: &mut Wires, links: &mut Links, machine: usize) {
-        let has_work = |it: &Half, _: &Half| {
-            it.machine == Some(machine) && !it.is_stalled && !it.unsent.is_empty()
+        let has_work = |half: &Half, _: &Half| {
+            half.machine == Some(machine) && !half.is_stalled && !half.unsent.is_empty()
         };
         for side in self.sides(has_work) {
             self.transmit_from(wires, links, side);
@@ -218,13 +221,14 @@ impl Connections {
             .machine
             .filter(|_| halves[ACCEPTOR].is_kept);
         let acceptor = kept.or_else(|| receiver_at(wires, opener, *address));
-        let acceptor = acceptor.filter(|it| halves[ACCEPTOR].machine.is_none_or(|own| own == *it));
+        let acceptor =
+            acceptor.filter(|acceptor| halves[ACCEPTOR].machine.is_none_or(|own| own == *acceptor));
         halves[ACCEPTOR].machine = halves[ACCEPTOR].machine.or(acceptor);
-        let path = acceptor.map(|it| {
+        let path = acceptor.map(|acceptor| {
             if side.1 == OPENER {
-                (opener, it)
+                (opener, acceptor)
             } else {
-                (it, opener)
+                (acceptor, opener)
             }
         });
         let half = &mut halves[side.1];
@@ -249,10 +253,10 @@ impl Connections {
                     Some(PacketFault::Delay(delay)) => Some(wires.now + delay),
                     // Only a reset loses data.
                     Some(PacketFault::Drop) => {
-                        let both = [OPENER, ACCEPTOR].map(|it| (side.0, it));
-                        both.into_iter().for_each(|it| {
+                        let both = [OPENER, ACCEPTOR].map(|role| (side.0, role));
+                        both.into_iter().for_each(|end| {
                             self.agenda
-                                .push(wires.now, (it, Due::Arrival(Segment::Reset)))
+                                .push(wires.now, (end, Due::Arrival(Segment::Reset)))
                         });
                         None
                     }
@@ -263,7 +267,7 @@ impl Connections {
                 let wait = self.timeout * backoff / RETRANSMISSIONS_PER_TIMEOUT;
                 // A bulk sender halves its window. Otherwise it would keep the queue full, and starve every other connection.
                 let bulk = path.filter(|_| length == SEGMENT);
-                let queued = bulk.map_or(Duration::ZERO, |it| links.queued(wires.now, it));
+                let queued = bulk.map_or(Duration::ZERO, |path| links.queued(wires.now, path));
                 let due = wires.now + wait.max(queued / 2);
                 (half.losses, half.is_stalled) = (half.losses + 1, true);
                 self.agenda.push(due, (side, Due::Retransmission));
@@ -300,12 +304,12 @@ impl Connections {
                 Due::Retransmission => {
                     self.half(from)
                         .into_iter()
-                        .for_each(|it| it.is_stalled = false);
+                        .for_each(|half| half.is_stalled = false);
                     self.transmit_from(wires, links, from);
                 }
                 Due::Arrival(segment) => {
                     self.arrive(wires, to, segment, &listens);
-                    if self.half(to).is_some_and(|it| !it.is_stalled) {
+                    if self.half(to).is_some_and(|half| !half.is_stalled) {
                         self.transmit_from(wires, links, to);
                     }
                 }
@@ -325,8 +329,8 @@ impl Connections {
         let restart = self
             .restarts
             .get(&machine)
-            .filter(|it| to.1 == ACCEPTOR && wires.now < it.1)
-            .map(|it| it.0);
+            .filter(|restart| to.1 == ACCEPTOR && wires.now < restart.1)
+            .map(|restart| restart.0);
         let (half, listens) = (self.half(to)?, listens(machine)?);
         match segment {
             Segment::Syn if restart == Some(Restart::Refuses) => {

@@ -59,7 +59,7 @@ impl Led {
     fn pass(&mut self, time: Duration) {
         let lapses = self
             .cluster
-            .run_until(time, |it| !it.has_lease(self.leader));
+            .run_until(time, |cluster| !cluster.has_lease(self.leader));
         assert_eq!(lapses, Ok(false), "at {}", self.cluster.now());
     }
 
@@ -247,7 +247,7 @@ fn over_tcp_alone_followers_fill_a_thin_uplink_and_cost_no_lease_in_ci() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_stalled_connection_is_replaced_soon_after_its_link_returns_in_ci() {
-    for outage in [5, 9, 17].map(|it| it * SECOND) {
+    for outage in [5, 9, 17].map(|seconds| seconds * SECOND) {
         let mut led = Led::new(&over_tcp(setup(3, 20, 100)));
         let follower = led.leave_behind(1);
         led.pass(outage);
@@ -288,7 +288,7 @@ fn proxies_that_are_down_for_a_quarter_of_the_lease_cost_no_lease_in_ci() {
             led.cluster.run_for(10 * ms(timeout)).unwrap();
             // The outages begin at all phases of the heartbeats, and hit all sets of nodes.
             for nodes in 0..40 {
-                for node in (0..3).filter(|it| nodes >> it & 1 == 1) {
+                for node in (0..3).filter(|node| nodes >> node & 1 == 1) {
                     led.cluster.restart_proxy(NodeId(node), how, ms(lease) / 4);
                 }
                 led.pass(ms(timeout) + ms(heartbeat) / 13);

@@ -70,7 +70,7 @@ impl<D> Faulty<D> {
     }
 
     fn pass(&mut self, step: Step) -> io::Result<()> {
-        let failure = self.fails.get_mut().take_if(|it| *it == step);
+        let failure = self.fails.get_mut().take_if(|failing| *failing == step);
         failure.map_or(Ok(()), |_| Err(ErrorKind::StorageFull.into()))
     }
 }

@@ -78,7 +78,11 @@ fn commit(database: &mut impl Database, number: u64) -> io::Result<()> {
     let record = vec![number as u8, 0, 255];
     let mut progress = Progress::from([(0, record.clone()), (number, record)]);
     let mut changes = BTreeMap::from([(number - 1, None)]);
-    changes.extend(progress.iter().map(|(key, it)| (*key, Some(it.clone()))));
+    changes.extend(
+        progress
+            .iter()
+            .map(|(key, record)| (*key, Some(record.clone()))),
+    );
     progress.insert(LASTING_KEY, vec![1]);
     changes.extend((number == 1).then(|| (LASTING_KEY, Some(vec![1]))));
     database.commit(&changes)?;
@@ -136,7 +140,7 @@ impl<'a, P: Default, D: Database> Rules<'a, P, D> {
         };
         let run = |number| {
             let indexes = number * BATCH..(number + 1) * BATCH;
-            let commands: Vec<_> = indexes.map(|it| generate(it, &database)).collect();
+            let commands: Vec<_> = indexes.map(|index| generate(index, &database)).collect();
             let before = observe(&database)?;
             let results = apply(&mut database, &commands)?;
             commit(&mut database, number)?;
@@ -301,10 +305,13 @@ impl<'a, P: Default, D: Database> Rules<'a, P, D> {
         let (mut place, mut other_place, batch) = (P::default(), P::default(), &self.batches[1]);
         let mut database = self.with_batches(&mut place, 1)?;
         let (pinned, hash) = (database.export()?, database.pin_fingerprint()?);
-        let expected = database.pin_fingerprint()?.map(|it| it()).transpose()?;
+        let expected = database
+            .pin_fingerprint()?
+            .map(|pinned| pinned())
+            .transpose()?;
         batch.repeat(&mut database, "an unfinished export changes later commands")?;
         let rule = "a hash has changes that were committed after `pin_fingerprint` returned: it must pin the state";
-        ensure(hash.map(|it| it()).transpose()? == expected, rule)?;
+        ensure(hash.map(|pinned| pinned()).transpose()? == expected, rule)?;
         let mut other = (self.open)(&mut other_place);
         import(&mut other, &written(pinned)?, &batch.before.1)?;
         let rule = "an export has changes that were committed after `export` returned: it must pin the state";

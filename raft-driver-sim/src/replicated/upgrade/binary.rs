@@ -130,7 +130,7 @@ impl<P: Default, S: Storage> Binary<P> for Check<'_, S, P> {
             let mut places = [P::default(), P::default()];
             let mut states = places.each_mut().map(&self.open);
             load(&mut states[1], old_export).ok()?;
-            let before = differences(&states).filter(|it| !it.is_empty())?;
+            let before = differences(&states).filter(|found| !found.is_empty())?;
             let command = (self.command)(&mut Random::new(seed, Stream::Script), &states[0]);
             let at = At {
                 version: S::VERSION,
@@ -139,9 +139,13 @@ impl<P: Default, S: Storage> Binary<P> for Check<'_, S, P> {
             // If the lost value causes a panic, it is still the better explanation.
             states
                 .iter_mut()
-                .for_each(|it| _ = apply(it, &command, &at));
+                .for_each(|state| _ = apply(state, &command, &at));
             let after = differences(&states)?;
-            (before.into_iter()).find(|it| after.iter().any(|other| other.place() == it.place()))
+            (before.into_iter()).find(|difference| {
+                after
+                    .iter()
+                    .any(|other| other.place() == difference.place())
+            })
         })
     }
 
@@ -278,7 +282,7 @@ impl<P: Default, S: Storage> Process for Running<'_, P, S> {
         }
         let (state, check) = self.state();
         (check.invariants_hold(state))
-            .map_err(|it| check.explain(Some(&self.origin), (self.history.clone(), it)))
+            .map_err(|finding| check.explain(Some(&self.origin), (self.history.clone(), finding)))
     }
 
     fn begin_history(&mut self) -> Result<(), String> {
@@ -306,13 +310,13 @@ impl<P: Default, S: Storage> Process for Running<'_, P, S> {
         };
         Prepared::<S>::new(&command).map_err(refused)?;
         let (shape, needs) = (
-            Shape::of(&command).map_err(|it| it.to_string())?,
+            Shape::of(&command).map_err(|error| error.to_string())?,
             S::needs(&command),
         );
         let bytes = rmp_serde::to_vec_named(&command).unwrap_or_default();
         if needs <= active {
             let last_sent = self.last_sent.replace(clock.now);
-            if last_sent.is_none_or(|it| clock.now - it > SESSION_RENEWAL) {
+            if last_sent.is_none_or(|sent| clock.now - sent > SESSION_RENEWAL) {
                 self.session = Session::new(None, random.below(u64::MAX / 2));
             }
             self.session.know(active);

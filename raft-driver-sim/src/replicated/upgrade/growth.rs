@@ -29,11 +29,11 @@ impl<C> Growth<C> {
         let shrinks = |command: &C| {
             self.effects
                 .get(&discriminant(command))
-                .is_some_and(|it| *it < 0)
+                .is_some_and(|effect| *effect < 0)
         };
         let found = core::iter::repeat_with(&mut draw)
             .take(DRAWS)
-            .find(|it| !shrinks(it));
+            .find(|command| !shrinks(command));
         found.unwrap_or_else(draw)
     }
 }

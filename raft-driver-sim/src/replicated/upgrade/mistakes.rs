@@ -64,7 +64,7 @@ fn candidates(causes: &[&str]) -> String {
 /// Why `reader` cannot decode a value of the other binary, judged by serde's error. `too_early` is the remedy for something new.
 fn undecodable(reader: Side, error: &str, too_early: &str) -> String {
     let unknown = ["unknown variant", "unknown field", "does not know"];
-    let is_unknown = unknown.iter().any(|it| error.contains(it));
+    let is_unknown = unknown.iter().any(|phrase| error.contains(phrase));
     match (reader, error.contains("missing field")) {
         (Side::New, true) => candidates(&[NO_DEFAULT, RENAMED]),
         (Side::Old, true) => candidates(&[RENAMED, SKIPPED, REMOVED]),
@@ -176,7 +176,7 @@ impl Situation {
 
     /// `origin` says how the replica has got its state.
     pub(super) fn cannot_apply(&self, side: Side, origin: &str, error: &ApplyError) -> String {
-        let (command, sender) = (self.command(), self.command.as_ref().map(|it| it.0));
+        let (command, sender) = (self.command(), self.command.as_ref().map(|sent| sent.0));
         let reason = match error {
             ApplyError::UnknownPart { name, .. } => format!("it does not know `{name}`"),
             ApplyError::Unreadable { reason, .. } => reason.clone(),
@@ -196,7 +196,7 @@ impl Situation {
                     (side == Side::New, bug),
                 ];
                 let remedy = candidates(&Vec::from_iter(
-                    causes.iter().filter(|it| it.0).map(|it| it.1),
+                    causes.iter().filter(|cause| cause.0).map(|cause| cause.1),
                 ));
                 return format!("{side} fails to apply {command} {origin} ({reason}): {remedy}");
             }

@@ -19,7 +19,7 @@ fn forms_of(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let variant = &bytes[..bytes.len() - content.map_or(0, <[u8]>::len)];
     let unwrapped = content
         .and_then(content_of_variant)
-        .map(|it| [variant, it].concat());
+        .map(|inner| [variant, inner].concat());
     [Some(bytes), content]
         .into_iter()
         .flatten()
@@ -36,14 +36,14 @@ pub(super) fn results_differ<P>(
     let views = [(Old, old, new), (New, new, old)]
         .into_iter()
         .flat_map(|(side, own, other)| {
-            forms_of(&other.bytes).filter_map(move |it| {
-                Some(binaries[side as usize].decode_result(&it)? == own.shape)
+            forms_of(&other.bytes).filter_map(move |form| {
+                Some(binaries[side as usize].decode_result(&form)? == own.shape)
             })
         });
     // A number also decodes as the variant with that index, and a client would get that from a snapshot.
     let is_misread = |side: Side, own: &CommandResult, other: &CommandResult| {
         let decoded = binaries[side as usize].decode_result(&other.bytes);
-        matches!(other.shape, Shape::Scalar(_)) && decoded.is_some_and(|it| it != own.shape)
+        matches!(other.shape, Shape::Scalar(_)) && decoded.is_some_and(|shape| shape != own.shape)
     };
     old.shape != new.shape
         && (views.max() == Some(false) || is_misread(Old, old, new) || is_misread(New, new, old))

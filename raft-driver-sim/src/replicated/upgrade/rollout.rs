@@ -146,11 +146,11 @@ impl<'a, P: Default> Rollout<'a, P> {
         seed: u64,
         tested: &'a mut Tested,
     ) -> Result<Self, String> {
-        let start = |side: Side| placed(side, |it| binaries[side as usize].start(it, side));
-        let open = |side: Side| placed(side, |it| binaries[side as usize].open(it));
+        let start = |side: Side| placed(side, |place| binaries[side as usize].start(place, side));
+        let open = |side: Side| placed(side, |place| binaries[side as usize].open(place));
         let (mut old, mut new) = (start(Old)?, start(New)?);
         let at = Situation {
-            versions: binaries.map(|it| it.version()),
+            versions: binaries.map(|binary| binary.version()),
             is_database: old.content.is_database(),
             is_activated: false,
             active: 1,
@@ -163,7 +163,7 @@ impl<'a, P: Default> Rollout<'a, P> {
         let initial = old.content.snapshot().map_err(fails(Old))?;
         new.content
             .restore(&initial)
-            .map_err(|it| at.cannot_load(New, Old, &it))?;
+            .map_err(|error| at.cannot_load(New, Old, &error))?;
         let node = |_| {
             let Placed { mut content, place } = start(Old)?;
             content.bootstrap().map_err(fails(Old))?;
@@ -238,7 +238,8 @@ impl<'a, P: Default> Rollout<'a, P> {
             return Ok(());
         }
         let needs = self.binaries[New as usize].needs(&command.bytes);
-        if let Some(needs) = needs.filter(|it| sender == Old && *it > self.at.versions[0]) {
+        if let Some(needs) = needs.filter(|version| sender == Old && *version > self.at.versions[0])
+        {
             return Err(self.at.old_command_waits(needs));
         }
         while let Some(request) = self.references[sender as usize].content.request() {
@@ -259,12 +260,15 @@ impl<'a, P: Default> Rollout<'a, P> {
         self.tested.has_stopped = true;
         let new = &mut self.references[New as usize].content;
         let result = new.apply(position(self.log.len() + 1), &entry);
-        result.map_err(|it| self.at.cannot_apply(New, "at which the old one stops", &it))?;
+        result.map_err(|error| {
+            self.at
+                .cannot_apply(New, "at which the old one stops", &error)
+        })?;
         self.log.push((entry, self.at.command.clone()));
         let snapshot = new.snapshot().map_err(fails(New))?;
-        let mut old = placed(Old, |it| self.binaries[Old as usize].start(it, Old))?;
+        let mut old = placed(Old, |place| self.binaries[Old as usize].start(place, Old))?;
         let restored = old.content.restore(&snapshot);
-        restored.map_err(|it| self.at.cannot_load(Old, New, &it))?;
+        restored.map_err(|error| self.at.cannot_load(Old, New, &error))?;
         old.content.begin_history().map_err(fails(Old))?;
         self.references[Old as usize] = old;
         (0..self.nodes.len()).try_for_each(|node| self.install(node, (snapshot.clone(), New)))
@@ -286,7 +290,7 @@ impl<'a, P: Default> Rollout<'a, P> {
                     return self.commit_in_new_binary(entry);
                 }
                 results[side as usize] =
-                    result.map_err(|it| self.at.cannot_apply(side, origin, &it))?;
+                    result.map_err(|error| self.at.cannot_apply(side, origin, &error))?;
             }
         }
         if let [Some(old), Some(new)] = &results
@@ -294,11 +298,14 @@ impl<'a, P: Default> Rollout<'a, P> {
         {
             // A changed effect is the deeper cause, if there is one.
             self.compare_references()?;
-            return Err(self.at.result_differs([old, new].map(|it| show(&it.shape))));
+            return Err(self
+                .at
+                .result_differs([old, new].map(|result| show(&result.shape))));
         }
         for node in &mut self.nodes {
             let result = node.process().apply(position, &entry);
-            let result = result.map_err(|it| self.at.cannot_apply(node.side, &node.origin, &it))?;
+            let result =
+                result.map_err(|error| self.at.cannot_apply(node.side, &node.origin, &error))?;
             if let (Some(own), Some(expected)) = (&result, &results[node.side as usize])
                 && own.shape != expected.shape
             {
@@ -325,7 +332,7 @@ impl<'a, P: Default> Rollout<'a, P> {
     fn install(&mut self, index: usize, snapshot: (Vec<u8>, Side)) -> Result<(), String> {
         let (node, writer) = (&mut self.nodes[index], snapshot.1);
         let restored = node.process().restore(&snapshot.0);
-        restored.map_err(|it| self.at.cannot_load(node.side, writer, &it))?;
+        restored.map_err(|error| self.at.cannot_load(node.side, writer, &error))?;
         (node.snapshot, node.origin) = (snapshot, format!("after loading a snapshot of {writer}"));
         self.compare_with_reference(index)
     }
@@ -341,12 +348,12 @@ impl<'a, P: Default> Rollout<'a, P> {
         let started = self.binaries[side as usize].start(&mut node.place, side);
         let process = node
             .process
-            .insert(started.map_err(|it| self.at.cannot_open(side, writer, &it))?);
+            .insert(started.map_err(|error| self.at.cannot_open(side, writer, &error))?);
         if !self.at.is_database {
             writer = node.snapshot.1;
             process
                 .restore(&node.snapshot.0)
-                .map_err(|it| self.at.cannot_load(side, writer, &it))?;
+                .map_err(|error| self.at.cannot_load(side, writer, &error))?;
         }
         if writer != side || !self.at.is_database {
             node.origin = format!("after a start on the files of {writer}");

@@ -53,7 +53,7 @@ impl Widths {
                 [&bytes[..range.start], &marker, &value, &bytes[range.end..]].concat()
             };
             for extremes in [highest.as_flattened(), &lowest] {
-                if let Some(&value) = extremes.iter().find(|it| old(&with(**it)))
+                if let Some(&value) = extremes.iter().find(|extreme| old(&with(**extreme)))
                     && !new(&with(value))
                 {
                     return Err(Narrowed { path, value });
@@ -79,13 +79,13 @@ impl<'a> Scan<'a> {
     fn note_fields(&mut self, shape: &'a Shape) {
         match shape {
             Shape::Scalar(_) => {}
-            Shape::List(items) => items.iter().for_each(|it| self.note_fields(it)),
+            Shape::List(items) => items.iter().for_each(|shape| self.note_fields(shape)),
             Shape::Map(pairs) => {
-                (pairs.keys().chain(pairs.values())).for_each(|it| self.note_fields(it))
+                (pairs.keys().chain(pairs.values())).for_each(|shape| self.note_fields(shape))
             }
             Shape::Struct(fields) => {
                 self.fields.extend(fields.keys().map(String::as_str));
-                fields.values().for_each(|it| self.note_fields(it));
+                fields.values().for_each(|shape| self.note_fields(shape));
             }
         }
     }

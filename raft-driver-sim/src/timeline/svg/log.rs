@@ -48,7 +48,7 @@ impl Rows {
             logs()
                 .flat_map(|log| &log.positions)
                 .filter(shows)
-                .map(|it| it.last)
+                .map(|positions| positions.last)
         };
         let Some(most) = ends().max() else {
             return Rows::default();

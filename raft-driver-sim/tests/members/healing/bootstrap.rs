@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn the_bootstrap_waits_until_all_have_synced_its_record() {
     let mut hosts = started(3, Start::Auto);
-    until(&mut hosts, 1, |it| it.counts(C).requests > 0);
+    until(&mut hosts, 1, |cluster| cluster.counts(C).requests > 0);
     hosts.set_stalled(C, Lane::State, true);
     pass(&mut hosts, 14);
     assert_eq!(member(&hosts, A).identity(), None);
@@ -24,7 +24,7 @@ fn a_wipe_or_a_power_cut_at_any_moment_of_a_bootstrap_blocks_nothing() {
         (0..turns).for_each(|_| _ = hosts.step(end).unwrap());
         restart(&mut hosts, B, Start::Auto);
         wipe(&mut hosts, C, Start::Auto);
-        until(&mut hosts, 25, |it| is_ready(it, C));
+        until(&mut hosts, 25, |cluster| is_ready(cluster, C));
         assert_eq!(write(&mut hosts, B), 1);
     }
 }
@@ -135,7 +135,7 @@ fn only_auto_heals_and_only_init_cannot_be_repeated() {
         stops(&mut hosts, C, reason);
     }
     restart(&mut hosts, C, Start::Auto);
-    until(&mut hosts, 18, |it| is_ready(it, C));
+    until(&mut hosts, 18, |cluster| is_ready(cluster, C));
 }
 
 #[test]
@@ -145,7 +145,9 @@ fn a_late_initial_member_enters_with_its_own_disk() {
     let_a_lead(&mut hosts);
     pass(&mut hosts, 15);
     wipe_to_provisional(&mut hosts, C);
-    until(&mut hosts, 4, |it| member(it, C).identity().is_some());
+    until(&mut hosts, 4, |cluster| {
+        member(cluster, C).identity().is_some()
+    });
     assert_eq!(write(&mut hosts, C), 2);
 }
 

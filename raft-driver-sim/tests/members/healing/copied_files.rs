@@ -48,7 +48,7 @@ fn an_old_copy_waits_across_restarts_for_the_only_voter_that_has_the_later_write
             assert_eq!(hosts.leader(), None);
         }
         hosts.start(A);
-        until(&mut hosts, 60, |it| is_ready(it, C));
+        until(&mut hosts, 60, |cluster| is_ready(cluster, C));
         assert_eq!(write(&mut hosts, C), 3);
     }
 }
@@ -128,7 +128,7 @@ fn a_confirmation_ends_the_wait_for_good_but_does_not_cover_the_next_copy() {
     assert_eq!(write(&mut hosts, C), 2);
     [B, C]
         .into_iter()
-        .for_each(|it| restart(&mut hosts, it, Start::Auto));
+        .for_each(|node| restart(&mut hosts, node, Start::Auto));
     assert!(!waits(&hosts, C));
     assert_eq!(write(&mut hosts, C), 3);
 
@@ -156,7 +156,7 @@ fn a_copy_that_has_caught_up_helps_to_replace_the_leader_while_a_voter_is_down()
     write(&mut hosts, A);
     hosts.start(C);
     assert!(waits(&hosts, C));
-    until(&mut hosts, 4, |it| !waits(it, C));
+    until(&mut hosts, 4, |cluster| !waits(cluster, C));
     pass(&mut hosts, 4);
     hosts.crash(A, Crash::PowerCut);
     restart(&mut hosts, C, Start::Auto);
@@ -171,7 +171,9 @@ fn a_copy_that_has_heard_a_leader_but_has_not_caught_up_waits_for_the_next_one()
     write(&mut hosts, A);
     hosts.start(C);
     hosts.set_stalled(C, Lane::Log, true);
-    until(&mut hosts, 4, |it| it.view(C).unwrap().leader == Some(A));
+    until(&mut hosts, 4, |cluster| {
+        cluster.view(C).unwrap().leader == Some(A)
+    });
     pass(&mut hosts, 1);
     hosts.crash(A, Crash::PowerCut);
     restart(&mut hosts, C, Start::Auto);
@@ -180,7 +182,7 @@ fn a_copy_that_has_heard_a_leader_but_has_not_caught_up_waits_for_the_next_one()
     assert!(waits(&hosts, C) && hosts.leader().is_none());
     hosts.start(E);
     assert_eq!(write(&mut hosts, C), 3);
-    until(&mut hosts, 4, |it| !waits(it, C));
+    until(&mut hosts, 4, |cluster| !waits(cluster, C));
 }
 
 #[test]
@@ -188,19 +190,19 @@ fn a_cluster_whose_directories_were_all_copied_starts_by_itself() {
     for voters in [1, 2, 3, 5] {
         let mut hosts = bootstrapped(voters, Start::Auto);
         let nodes = &[A, B, C, D, E][..voters];
-        nodes.iter().for_each(|it| hosts.copy_files(*it));
-        nodes.iter().for_each(|it| hosts.start(*it));
+        nodes.iter().for_each(|node| hosts.copy_files(*node));
+        nodes.iter().for_each(|node| hosts.start(*node));
         assert_eq!(write(&mut hosts, A), 2);
-        assert!(!nodes.iter().any(|it| waits(&hosts, *it)));
+        assert!(!nodes.iter().any(|node| waits(&hosts, *node)));
     }
 }
 
 #[test]
 fn an_empty_disk_does_not_show_that_a_copy_is_current() {
     let mut hosts = bootstrapped(3, Start::Auto);
-    [A, B].into_iter().for_each(|it| hosts.copy_files(it));
+    [A, B].into_iter().for_each(|node| hosts.copy_files(node));
     wipe(&mut hosts, C, Start::Auto);
-    [A, B].into_iter().for_each(|it| hosts.start(it));
+    [A, B].into_iter().for_each(|node| hosts.start(node));
     pass(&mut hosts, 20);
     assert!(hosts.leader().is_none());
     for node in [A, B] {
@@ -232,7 +234,7 @@ fn a_copy_can_be_recovered() {
     let mut hosts = with_waiting_copy();
     [B, C]
         .into_iter()
-        .for_each(|it| hosts.crash(it, Crash::Kill));
+        .for_each(|node| hosts.crash(node, Crash::Kill));
     recover_node(&mut hosts, C);
     assert_eq!(write(&mut hosts, C), 2);
     assert!(!waits(&hosts, C));

@@ -25,7 +25,7 @@ fn the_disk_id_goes_with_the_vote() {
     hosts.disk(C).remove("state").unwrap();
     hosts.start(C);
     assert_eq!(member(&hosts, C).identity(), None);
-    until(&mut hosts, 18, |it| is_ready(it, C));
+    until(&mut hosts, 18, |cluster| is_ready(cluster, C));
     assert_ne!(member(&hosts, C).disk(), disk);
 }
 
@@ -50,9 +50,9 @@ fn damaged_files_are_kept_whole_through_a_power_cut_at_any_call() {
         let before = contents(hosts.disk(C), "");
         hosts.start(C);
         hosts.crash_at(C, Moment::InJob(Lane::Log, calls), Crash::TornPowerCut);
-        until(&mut hosts, 15, |it| it.view(C).is_none());
+        until(&mut hosts, 15, |cluster| cluster.view(C).is_none());
         hosts.start(C);
-        until(&mut hosts, 30, |it| is_ready(it, C));
+        until(&mut hosts, 30, |cluster| is_ready(cluster, C));
         let kept = ["aside/1/", "aside/2/"]
             .map(|folder| contents(hosts.disk(C), folder))
             .concat();
@@ -104,7 +104,7 @@ fn a_disk_whose_state_file_is_older_than_its_log_heals() {
         hosts.start(C);
         stops(&mut hosts, C, "an older copy than the log");
         restart(&mut hosts, C, Start::Auto);
-        until(&mut hosts, 40, |it| is_ready(it, C));
+        until(&mut hosts, 40, |cluster| is_ready(cluster, C));
         assert_eq!(write(&mut hosts, C), 2);
     }
 }
@@ -127,7 +127,9 @@ fn a_disk_with_an_old_state_file_joins_no_other_cluster_even_without_its_log() {
     for has_log in [true, false] {
         // A crash between an admission and the new log leaves the same state file.
         let mut hosts = with_old_state_file(|hosts, node| {
-            until(hosts, 10, |it| !it.disk(node).files("log/").is_empty());
+            until(hosts, 10, |cluster| {
+                !cluster.disk(node).files("log/").is_empty()
+            });
             state_file(hosts, node)
         });
         hosts.waive(Promise::OneLeader);
@@ -181,12 +183,12 @@ fn a_damaged_disk_heals_after_a_bootstrap_that_no_other_node_has_finished() {
     pass(&mut hosts, 1);
     corrupt(&mut hosts, C, "log/0000000001");
     let damaged = wipe(&mut hosts, C, Start::Auto);
-    [A, B].into_iter().for_each(|it| hosts.start(it));
+    [A, B].into_iter().for_each(|node| hosts.start(node));
     assert_eq!(write(&mut hosts, A), 1);
     assert_ne!(member(&hosts, C).identity().unwrap(), abandoned);
     hosts.swap_disk(C, damaged);
     hosts.start(C);
-    until(&mut hosts, 30, |it| is_ready(it, C));
+    until(&mut hosts, 30, |cluster| is_ready(cluster, C));
     assert_eq!(write(&mut hosts, C), 2);
 }
 
@@ -213,7 +215,9 @@ fn an_old_copy_is_marked_while_the_third_host_is_down() {
         hosts.start(C);
         pass(&mut hosts, 4);
         assert_eq!(
-            hosts.error(C).is_some_and(|it| it.contains("old copy")),
+            hosts
+                .error(C)
+                .is_some_and(|error| error.contains("old copy")),
             start == Start::Restart
         );
         hosts.crash(A, Crash::Kill);
@@ -222,7 +226,7 @@ fn an_old_copy_is_marked_while_the_third_host_is_down() {
         pass(&mut hosts, 15);
         assert_eq!(hosts.leader(), None);
         hosts.start(A);
-        until(&mut hosts, 20, |it| is_ready(it, C));
+        until(&mut hosts, 20, |cluster| is_ready(cluster, C));
         assert_eq!(write(&mut hosts, C), 3);
     }
 }
@@ -260,7 +264,9 @@ fn after_a_recovery_former_members_stop_for_good_and_empty_ones_rejoin() {
         wipe(&mut hosts, node, first);
         restart(&mut hosts, node, Start::Auto);
     }
-    until(&mut hosts, 10, |it| is_ready(it, A) && is_ready(it, B));
+    until(&mut hosts, 10, |cluster| {
+        is_ready(cluster, A) && is_ready(cluster, B)
+    });
     assert_eq!(
         (write(&mut hosts, A), hosts.view(A).unwrap().term),
         (4, term)
@@ -274,7 +280,7 @@ fn a_member_stops_when_its_log_is_deleted_under_it() {
     hosts.disk(C).remove("log/0000000001").unwrap();
     stops(&mut hosts, C, "were deleted");
     hosts.start(C);
-    until(&mut hosts, 18, |it| is_ready(it, C));
+    until(&mut hosts, 18, |cluster| is_ready(cluster, C));
 }
 
 #[test]

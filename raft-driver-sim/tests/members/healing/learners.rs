@@ -53,17 +53,20 @@ fn with_read_replica() -> Hosts {
 }
 
 fn is_ready_learner(hosts: &Hosts, node: NodeId) -> bool {
-    let log = hosts.member(node).and_then(|it| it.member().stats().log);
+    let log = hosts
+        .member(node)
+        .and_then(|running| running.member().stats().log);
     log.is_some_and(|log| {
         let mut members = log.members.iter();
-        log.is_ready(node) && members.any(|it| it.id == node && it.learner && !it.votes)
+        log.is_ready(node)
+            && members.any(|status| status.id == node && status.learner && !status.votes)
     })
 }
 
 /// The node becomes ready, serves clients, and is not promoted although it has caught up.
 #[track_caller]
 fn serves_as_learner(hosts: &mut Hosts, node: NodeId) {
-    until(hosts, 60, |it| is_ready_learner(it, node));
+    until(hosts, 60, |cluster| is_ready_learner(cluster, node));
     pass(hosts, 10);
     let leader = hosts.leader().unwrap();
     assert_eq!(votes(hosts, leader, node), Some(false));
@@ -127,8 +130,8 @@ fn a_read_replica_serves_clients_and_only_a_promotion_makes_it_vote() {
     assert_eq!(votes(&hosts, A, D), Some(true));
     // From now on it heals as a voter.
     wipe(&mut hosts, D, Start::Auto);
-    until(&mut hosts, 30, |it| votes(it, A, D).is_none());
-    until(&mut hosts, 30, |it| votes(it, A, D) == Some(true));
+    until(&mut hosts, 30, |cluster| votes(cluster, A, D).is_none());
+    until(&mut hosts, 30, |cluster| votes(cluster, A, D) == Some(true));
 }
 
 #[test]
@@ -139,7 +142,7 @@ fn inline_repeats_an_addition_and_a_promotion_by_itself() {
     inline.add_learner(Token(100), D, address(D));
     serves_as_learner(&mut hosts, D);
     hosts.member_mut(C).unwrap().promote(Token(101), D);
-    until(&mut hosts, 10, |it| votes(it, A, D) == Some(true));
+    until(&mut hosts, 10, |cluster| votes(cluster, A, D) == Some(true));
 }
 
 #[test]
@@ -164,8 +167,8 @@ fn a_read_replica_returns_as_one_after_a_recovery() {
     let mut hosts = with_read_replica();
     recover_from(&mut hosts, A);
     serves_as_learner(&mut hosts, D);
-    until(&mut hosts, 30, |it| {
-        [B, C].iter().all(|id| votes(it, A, *id) == Some(true))
+    until(&mut hosts, 30, |cluster| {
+        [B, C].iter().all(|id| votes(cluster, A, *id) == Some(true))
     });
 }
 
@@ -177,12 +180,14 @@ fn a_recovery_on_a_read_replica_makes_it_a_voter_for_good() {
         list_peers(&mut hosts, node, &[A, B, C, D]);
     }
     recover_from(&mut hosts, D);
-    until(&mut hosts, 60, |it| {
-        [A, B, C].iter().all(|id| votes(it, D, *id) == Some(true))
+    until(&mut hosts, 60, |cluster| {
+        [A, B, C]
+            .iter()
+            .all(|id| votes(cluster, D, *id) == Some(true))
     });
     assert_eq!(write(&mut hosts, A), count + 1);
     recover_from(&mut hosts, A);
-    until(&mut hosts, 60, |it| votes(it, A, D) == Some(true));
+    until(&mut hosts, 60, |cluster| votes(cluster, A, D) == Some(true));
 }
 
 #[test]
@@ -198,7 +203,9 @@ fn a_removed_read_replica_can_be_added_as_a_voter() {
 fn a_voter_that_heals_does_not_become_a_read_replica() {
     let mut hosts = bootstrapped(3, Start::Auto);
     wipe(&mut hosts, C, Start::Auto);
-    until(&mut hosts, 30, |it| votes(it, A, C) == Some(false));
+    until(&mut hosts, 30, |cluster| {
+        votes(cluster, A, C) == Some(false)
+    });
     hosts.crash(C, Crash::Kill);
     is_refused(request(&mut hosts, A, add_learner(C)), "is a voter");
 }
@@ -253,7 +260,11 @@ fn read_replicas_count_towards_no_majority() {
     );
 
     hosts.crash(A, Crash::Kill);
-    assert!(!hosts.run_until(20 * T, |it| it.leader().is_some()).unwrap());
+    assert!(
+        !hosts
+            .run_until(20 * T, |cluster| cluster.leader().is_some())
+            .unwrap()
+    );
     assert!(!is_ready_learner(&hosts, B));
     hosts.crash(B, Crash::Kill);
     hosts.crash(C, Crash::Kill);
@@ -312,11 +323,11 @@ fn slowest_write(hosts: &mut Hosts) -> Duration {
 #[ignore = "slow: .ci/run runs it"]
 fn a_slow_read_replica_delays_no_write_and_no_change_in_ci() {
     let faults: [fn(&mut Hosts); 5] = [
-        |it| it.set_bandwidth(D, 20_000),
-        |it| it.stall_disk(D),
-        |it| it.set_stalled(D, Lane::Apply, true),
-        |it| it.disk(D).fill(0),
-        |it| it.set_paused(D, true),
+        |cluster| cluster.set_bandwidth(D, 20_000),
+        |cluster| cluster.stall_disk(D),
+        |cluster| cluster.set_stalled(D, Lane::Apply, true),
+        |cluster| cluster.disk(D).fill(0),
+        |cluster| cluster.set_paused(D, true),
     ];
     // On the small disk, the leader must delete entries before it accepts more.
     for capacity in [u64::MAX, 56 << 10] {
@@ -367,7 +378,7 @@ fn a_snapshot_from_the_middle_of_a_removal_can_be_installed() {
     hosts.admin(A, Admin::Compact);
     pass(&mut hosts, 10);
     hosts.start(C);
-    until(&mut hosts, 40, |it| votes(it, C, D).is_none());
+    until(&mut hosts, 40, |cluster| votes(cluster, C, D).is_none());
 }
 
 #[test]
@@ -376,7 +387,7 @@ fn a_read_replica_gets_its_entries_in_batches_in_ci() {
     let mut hosts = with_read_replica();
     pass(&mut hosts, 10);
     let leader = hosts.leader().unwrap();
-    let log = |it: &Hosts| member(it, D).stats().log.unwrap();
+    let log = |cluster: &Hosts| member(cluster, D).stats().log.unwrap();
     // Its disk is instant, so only the leader can merge entries.
     hosts.set_job_time(D, Lane::Log, Duration::ZERO..=Duration::ZERO);
     let before = log(&hosts);

@@ -27,7 +27,7 @@ fn a_removed_node_that_is_recovered_stops_nobody_and_takes_no_wiped_member() {
     assert_eq!(other_cluster(&hosts, A), Some(D));
     assert!(other_cluster(&hosts, D).is_some());
     wipe(&mut hosts, C, Start::Auto);
-    until(&mut hosts, 30, |it| is_ready(it, C));
+    until(&mut hosts, 30, |cluster| is_ready(cluster, C));
     assert_eq!(member(&hosts, C).identity(), member(&hosts, A).identity());
     write(&mut hosts, C);
 }
@@ -49,7 +49,7 @@ fn a_wiped_member_that_it_has_taken_stops_nobody_either() {
     let mut hosts = beside_recovered_removed_node();
     hosts.partition(&[C, D]);
     wipe(&mut hosts, C, Start::Auto);
-    until(&mut hosts, 30, |it| is_ready(it, C));
+    until(&mut hosts, 30, |cluster| is_ready(cluster, C));
     assert_eq!(member(&hosts, C).identity(), member(&hosts, D).identity());
     hosts.partition(&[]);
     pass(&mut hosts, 12);
@@ -58,7 +58,7 @@ fn a_wiped_member_that_it_has_taken_stops_nobody_either() {
 
     hosts.crash(D, Crash::Kill);
     wipe(&mut hosts, C, Start::Auto);
-    until(&mut hosts, 30, |it| is_ready(it, C));
+    until(&mut hosts, 30, |cluster| is_ready(cluster, C));
     assert_eq!(member(&hosts, C).identity(), member(&hosts, A).identity());
 }
 
@@ -84,8 +84,8 @@ fn empty_nodes_join_an_unlisted_survivor_only_when_all_of_them_are_empty() {
     pass(&mut hosts, 20);
     assert!(waits_for(&hosts, A).contains("may be a rehearsal"));
     hosts.start(C);
-    until(&mut hosts, 60, |it| {
-        [A, B, C].iter().all(|node| is_ready(it, *node))
+    until(&mut hosts, 60, |cluster| {
+        [A, B, C].iter().all(|node| is_ready(cluster, *node))
     });
 }
 

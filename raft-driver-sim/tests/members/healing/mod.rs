@@ -84,7 +84,11 @@ fn pass(hosts: &mut Hosts, timeouts: u32) {
 
 #[track_caller]
 fn until(hosts: &mut Hosts, timeouts: u32, holds: impl Fn(&Hosts) -> bool) {
-    assert!(hosts.run_until(timeouts * T, |it| holds(it)).unwrap());
+    assert!(
+        hosts
+            .run_until(timeouts * T, |cluster| holds(cluster))
+            .unwrap()
+    );
 }
 
 #[track_caller]
@@ -147,7 +151,7 @@ fn provisional(voters: usize) -> Hosts {
 
 #[track_caller]
 fn stops(hosts: &mut Hosts, node: NodeId, reason: &str) {
-    until(hosts, 10, |it| it.view(node).is_none());
+    until(hosts, 10, |cluster| cluster.view(node).is_none());
     assert!(
         hosts.error(node).unwrap().contains(reason),
         "{:?}",
@@ -227,7 +231,7 @@ fn assert_verdicts_foresee_the_promotion(hosts: &mut Hosts) {
     let all_tolerate = |hosts: &Hosts, failures| {
         (voters.iter()).all(|id| hosts.verdict(*id).unwrap().tolerates == failures)
     };
-    until(hosts, 20, |it| votes(it, A, D) == Some(false));
+    until(hosts, 20, |cluster| votes(cluster, A, D) == Some(false));
     hosts.set_stalled(D, Lane::Log, true);
     for leader in [A, B] {
         hosts.admin(A, Admin::Transfer(Some(leader)));
@@ -242,10 +246,10 @@ fn assert_verdicts_foresee_the_promotion(hosts: &mut Hosts) {
         assert!(text.ends_with("about to enlarge the majority"), "{text}");
     }
     hosts.set_stalled(D, Lane::Log, false);
-    until(hosts, 20, |it| {
-        assert!(all_tolerate(it, 0));
-        votes(it, C, D) == Some(true)
+    until(hosts, 20, |cluster| {
+        assert!(all_tolerate(cluster, 0));
+        votes(cluster, C, D) == Some(true)
     });
     hosts.heal(D);
-    until(hosts, 20, |it| all_tolerate(it, 1));
+    until(hosts, 20, |cluster| all_tolerate(cluster, 1));
 }

@@ -36,7 +36,7 @@ fn a_peer_that_has_seen_a_later_disk_keeps_an_old_copy_from_voting() {
         pass(&mut hosts, 10);
         assert_eq!(hosts.leader(), None);
         hosts.start(A);
-        until(&mut hosts, 60, |it| is_ready(it, C));
+        until(&mut hosts, 60, |cluster| is_ready(cluster, C));
         assert_eq!(write(&mut hosts, C), 4);
     }
 }
@@ -51,14 +51,14 @@ fn a_restarted_voter_waits_for_the_handshakes_but_not_for_ever() {
     assert!(
         [B, C]
             .iter()
-            .all(|it| hosts.view(*it).unwrap().term <= term)
+            .all(|node| hosts.view(*node).unwrap().term <= term)
     );
 
     let mut hosts = bootstrapped(3, Start::Auto);
     hosts.crash(A, Crash::Kill);
     [B, C]
         .into_iter()
-        .for_each(|it| restart(&mut hosts, it, Start::Auto));
+        .for_each(|node| restart(&mut hosts, node, Start::Auto));
     hosts.run_for(2 * T - T / 100).unwrap();
     assert_eq!(hosts.leader(), None);
     hosts.elect(2 * T).unwrap();
@@ -107,7 +107,7 @@ fn an_old_copy_is_noticed_after_it_has_counted_past_the_value_that_a_peer_rememb
     }
     assert_eq!(member(&hosts, E).disk(), disk);
     hosts.start(D);
-    until(&mut hosts, 2, |it| member(it, E).disk() != disk);
+    until(&mut hosts, 2, |cluster| member(cluster, E).disk() != disk);
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_crash_at_any_point_of_a_counter_update_is_no_old_copy() {
         for calls in 0..7 {
             hosts.crash_at(C, Moment::InJob(Lane::Transfer, calls), crash);
             write(&mut hosts, A);
-            until(&mut hosts, 10, |it| it.view(C).is_none());
+            until(&mut hosts, 10, |cluster| cluster.view(C).is_none());
             // What the killed process left in the cache is announced, and then the power fails.
             hosts.start(C);
             hosts.run_for(T / 10).unwrap();
@@ -203,7 +203,7 @@ fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
 
         [B, C]
             .into_iter()
-            .for_each(|it| hosts.crash(it, Crash::Kill));
+            .for_each(|node| hosts.crash(node, Crash::Kill));
         hosts.waive(Promise::OneLeader);
         recover_node(&mut hosts, A);
         assert_eq!(write(&mut hosts, A), 4);
@@ -253,7 +253,7 @@ fn writes_that_a_second_leader_of_their_term_has_replaced_are_reported() {
         assert_eq!(hosts.error(B), None);
         [B, C]
             .into_iter()
-            .for_each(|it| hosts.crash(it, Crash::Kill));
+            .for_each(|node| hosts.crash(node, Crash::Kill));
         recover_node(&mut hosts, A);
         assert_eq!(write(&mut hosts, A), 3);
     }
@@ -277,12 +277,12 @@ fn lost_writes_are_reported_after_the_cluster_has_compacted_past_them() {
         hosts.expect_error(A, "may hold the only copy");
         [B, C]
             .into_iter()
-            .for_each(|it| hosts.set_drops_hellos(it, true));
+            .for_each(|node| hosts.set_drops_hellos(node, true));
         hosts.start(A);
         pass(&mut hosts, delay);
         [B, C]
             .into_iter()
-            .for_each(|it| hosts.set_drops_hellos(it, false));
+            .for_each(|node| hosts.set_drops_hellos(node, false));
         stops(&mut hosts, A, "may hold the only copy");
         assert_eq!(hosts.disk(A).files("snapshots/"), []);
     }
@@ -317,7 +317,9 @@ fn lost_writes_are_reported_if_entries_of_an_earlier_term_have_replaced_them() {
         hosts.admin(leader, Admin::Transfer(Some(successor)));
         pass(&mut hosts, 4);
     }
-    [A, C].into_iter().for_each(|it| compact(&mut hosts, it));
+    [A, C]
+        .into_iter()
+        .for_each(|node| compact(&mut hosts, node));
     returns_and_keeps_its_files(&mut hosts, B);
 }
 
@@ -337,6 +339,10 @@ fn a_follower_asks_for_the_handshake_that_a_snapshot_waits_for() {
         assert_eq!(hosts.disk(C).files("snapshots/"), []);
     }
     hosts.set_drops_hellos(A, false);
-    let has_begun = |it: &Hosts| !it.disk(C).files("snapshots/").is_empty();
-    assert!(hosts.run_until(T * 3 / 4, |it| has_begun(it)).unwrap());
+    let has_begun = |cluster: &Hosts| !cluster.disk(C).files("snapshots/").is_empty();
+    assert!(
+        hosts
+            .run_until(T * 3 / 4, |cluster| has_begun(cluster))
+            .unwrap()
+    );
 }

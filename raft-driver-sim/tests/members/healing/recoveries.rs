@@ -34,7 +34,7 @@ fn a_recovery_of_an_old_copy_stops_the_former_majority_even_if_that_has_refused_
         let mut hosts = before_two_histories();
         if has_healed {
             wipe(&mut hosts, C, Start::Auto);
-            until(&mut hosts, 60, |it| is_ready(it, C));
+            until(&mut hosts, 60, |cluster| is_ready(cluster, C));
             pass(&mut hosts, 8);
         }
         let copy = copy_of(&hosts, C);
@@ -61,7 +61,7 @@ fn a_member_that_has_missed_the_healing_of_the_survivor_stops_too() {
     hosts.waive(Promise::Durable);
     hosts.crash(B, Crash::Kill);
     wipe(&mut hosts, C, Start::Auto);
-    until(&mut hosts, 60, |it| is_ready(it, C));
+    until(&mut hosts, 60, |cluster| is_ready(cluster, C));
     for node in [A, C, D, E] {
         hosts.crash(node, Crash::Kill);
     }
@@ -75,7 +75,7 @@ fn a_member_that_has_missed_the_healing_of_the_survivor_stops_too() {
 #[test]
 fn a_rehearsal_says_what_it_is_until_it_is_recovered_in_earnest() {
     let mut hosts = before_two_histories();
-    let is_rehearsal = |it: &Hosts, node| member(it, node).stats().log.unwrap().rehearsal;
+    let is_rehearsal = |cluster: &Hosts, node| member(cluster, node).stats().log.unwrap().rehearsal;
     hosts.crash(C, Crash::Kill);
     let (disk, random) = (Arc::new(hosts.disk(C).clone()), random_at(&hosts));
     assert!(rehearse_recovery(disk, random, Duration::ZERO, |_| true).unwrap());
@@ -87,7 +87,7 @@ fn a_rehearsal_says_what_it_is_until_it_is_recovered_in_earnest() {
 
     hosts.partition(&[A]);
     wipe(&mut hosts, B, Start::Auto);
-    until(&mut hosts, 30, |it| is_ready(it, B));
+    until(&mut hosts, 30, |cluster| is_ready(cluster, B));
     assert!(is_rehearsal(&hosts, B));
 
     hosts.wipe(B);
@@ -121,7 +121,7 @@ fn an_interrupted_recovery_refuses_to_start_and_can_be_repeated() {
         hosts.start(C);
         let is_refused = hosts.member(C).is_none();
         match hosts.member(C) {
-            Some(it) => assert_eq!(it.member().identity(), cluster_id),
+            Some(running) => assert_eq!(running.member().identity(), cluster_id),
             None => refusals += 1,
         }
         pass(&mut hosts, 4);
@@ -129,12 +129,13 @@ fn an_interrupted_recovery_refuses_to_start_and_can_be_repeated() {
 
         hosts.partition(&[C]);
         hosts.crash(C, Crash::Kill);
-        let is_right = |it: &Survivor| it.others == [A, B] && it.interrupted == is_refused;
+        let is_right =
+            |survivor: &Survivor| survivor.others == [A, B] && survivor.interrupted == is_refused;
         assert!(recover(disk, random_at(&hosts), Duration::ZERO, is_right).unwrap());
         hosts.start(C);
         stops_the_former_majority(&mut hosts);
         wipe(&mut hosts, A, Start::Auto);
-        until(&mut hosts, 30, |it| is_ready(it, A));
+        until(&mut hosts, 30, |cluster| is_ready(cluster, A));
     }
     assert!(refusals > 2, "{refusals}");
 }
@@ -144,13 +145,15 @@ fn a_node_without_data_keeps_no_empty_node_out_of_a_recovered_cluster() {
     let mut hosts = bootstrapped(3, Start::Auto);
     hosts.waive(Promise::Durable);
     wipe(&mut hosts, C, Start::Auto);
-    until(&mut hosts, 30, |it| member(it, C).identity().is_some());
+    until(&mut hosts, 30, |cluster| {
+        member(cluster, C).identity().is_some()
+    });
     hosts.wipe(B);
     hosts.crash(A, Crash::Kill);
     recover_node(&mut hosts, A);
     pass(&mut hosts, 4);
     hosts.start(B);
-    until(&mut hosts, 30, |it| is_ready(it, B));
+    until(&mut hosts, 30, |cluster| is_ready(cluster, B));
     assert_ne!(member(&hosts, C).identity(), member(&hosts, B).identity());
 }
 
@@ -170,23 +173,25 @@ fn an_empty_node_names_the_former_member_that_keeps_it_out() {
     let reason = waits_for(&hosts, B);
     assert!(reason.contains("is real, stop node 2"), "{reason}");
     hosts.crash(C, Crash::Kill);
-    until(&mut hosts, 30, |it| is_ready(it, B));
+    until(&mut hosts, 30, |cluster| is_ready(cluster, B));
 }
 
 #[test]
 fn a_rehearsal_listens_before_it_may_run_a_program_and_never_forgets_its_former_cluster() {
     use RehearsalHold::{Listening, OtherCluster};
     let mut hosts = before_two_histories();
-    let hold = |it: &Hosts, node| member(it, node).stats().log.unwrap().rehearsal_hold;
+    let hold = |cluster: &Hosts, node| member(cluster, node).stats().log.unwrap().rehearsal_hold;
     hosts.crash(C, Crash::Kill);
     let (disk, random) = (Arc::new(hosts.disk(C).clone()), random_at(&hosts));
     assert!(rehearse_recovery(disk, random, Duration::ZERO, |_| true).unwrap());
     // By now, the former cluster calls a silent member only rarely.
     pass(&mut hosts, 60);
     hosts.start(C);
-    until(&mut hosts, 12, |it| hold(it, C) != Some(Listening));
+    until(&mut hosts, 12, |cluster| {
+        hold(cluster, C) != Some(Listening)
+    });
     assert_eq!(
-        [A, B, C].map(|it| hold(&hosts, it)),
+        [A, B, C].map(|id| hold(&hosts, id)),
         [None, None, Some(OtherCluster)]
     );
     let conditions = member(&hosts, C).stats().conditions;
@@ -202,7 +207,9 @@ fn a_rehearsal_listens_before_it_may_run_a_program_and_never_forgets_its_former_
     hosts.start(C);
     pass(&mut hosts, 7);
     assert_eq!(hold(&hosts, C), Some(Listening));
-    until(&mut hosts, 4, |it| hold(it, C).is_none());
+    until(&mut hosts, 4, |cluster| hold(cluster, C).is_none());
     hosts.partition(&[]);
-    until(&mut hosts, 12, |it| hold(it, C) == Some(OtherCluster));
+    until(&mut hosts, 12, |cluster| {
+        hold(cluster, C) == Some(OtherCluster)
+    });
 }

@@ -14,7 +14,7 @@ fn each_disk_is_wiped_as_soon_as_the_one_before_is_ready() {
     let identity = member(&hosts, A).identity();
     for node in [A, B, C] {
         wipe(&mut hosts, node, Start::Auto);
-        until(&mut hosts, 18, |it| is_ready(it, node));
+        until(&mut hosts, 18, |cluster| is_ready(cluster, node));
     }
     assert_eq!(write(&mut hosts, C), 2);
     assert_eq!(member(&hosts, A).identity(), identity);
@@ -33,7 +33,7 @@ fn a_member_that_missed_two_healings_cannot_win_and_follows_a_healed_leader() {
     hosts.crash(E, Crash::Kill);
     for node in [C, D] {
         wipe(&mut hosts, node, Start::Auto);
-        until(&mut hosts, 18, |it| is_ready(it, node));
+        until(&mut hosts, 18, |cluster| is_ready(cluster, node));
         write(&mut hosts, A);
     }
     hosts.partition(&[A, B]);
@@ -46,12 +46,14 @@ fn a_member_that_missed_two_healings_cannot_win_and_follows_a_healed_leader() {
 fn a_disk_gets_no_incarnation_that_another_leader_could_give_again() {
     let mut hosts = bootstrapped(3, Start::Auto);
     wipe(&mut hosts, C, Start::Auto);
-    until(&mut hosts, 15, |it| votes(it, A, C) == Some(false));
+    until(&mut hosts, 15, |cluster| {
+        votes(cluster, A, C) == Some(false)
+    });
     hosts.set_stalled(B, Lane::Log, true);
     pass(&mut hosts, 10);
     assert_eq!(member(&hosts, C).identity(), None);
     hosts.heal(B);
-    until(&mut hosts, 15, |it| is_ready(it, C));
+    until(&mut hosts, 15, |cluster| is_ready(cluster, C));
 }
 
 #[test]
@@ -60,14 +62,14 @@ fn a_second_wipe_or_a_new_leader_at_any_step_ends_with_three_voters() {
         let mut hosts = bootstrapped(3, Start::Auto);
         wipe(&mut hosts, C, Start::Auto);
         for step in &[None, Some(false), Some(true)][..steps] {
-            until(&mut hosts, 15, |it| votes(it, B, C) == *step);
+            until(&mut hosts, 15, |cluster| votes(cluster, B, C) == *step);
         }
         match wipes {
             true => _ = wipe(&mut hosts, C, Start::Auto),
             false => restart(&mut hosts, A, Start::Auto),
         }
         assert_eq!(write(&mut hosts, B), 2);
-        until(&mut hosts, 30, |it| is_ready(it, C));
+        until(&mut hosts, 30, |cluster| is_ready(cluster, C));
     }
 }
 
@@ -75,8 +77,10 @@ fn a_second_wipe_or_a_new_leader_at_any_step_ends_with_three_voters() {
 fn a_disk_votes_before_it_knows_of_its_promotion() {
     let mut hosts = bootstrapped(3, Start::Auto);
     wipe(&mut hosts, C, Start::Auto);
-    until(&mut hosts, 15, |it| votes(it, A, C) == Some(false));
-    until(&mut hosts, 5, |it| votes(it, A, C) == Some(true));
+    until(&mut hosts, 15, |cluster| {
+        votes(cluster, A, C) == Some(false)
+    });
+    until(&mut hosts, 5, |cluster| votes(cluster, A, C) == Some(true));
     hosts.crash(C, Crash::PowerCut);
     pass(&mut hosts, 1);
     hosts.crash(A, Crash::Kill);
@@ -115,7 +119,7 @@ fn two_disks_with_one_node_id_evict_each_other_ever_more_slowly() {
         hosts.partition(&[A, B, machine]);
         pass(&mut hosts, silence - 1);
         assert_eq!(member(&hosts, machine).identity(), None);
-        until(&mut hosts, 8, |it| is_ready(it, machine));
+        until(&mut hosts, 8, |cluster| is_ready(cluster, machine));
     }
 }
 
@@ -140,7 +144,7 @@ fn a_removed_host_does_not_add_itself_but_its_id_may_be_added_again() {
             hosts
                 .change_members(B, &MemberChange::Remove(D), 10 * T)
                 .unwrap();
-            until(&mut hosts, 10, |it| it.view(D).unwrap().removed);
+            until(&mut hosts, 10, |cluster| cluster.view(D).unwrap().removed);
         }
     }
 }
@@ -150,12 +154,12 @@ fn a_removed_member_that_is_added_again_rejoins_in_the_same_process() {
     let mut hosts = bootstrapped(5, Start::Auto);
     let (add, remove) = (MemberChange::Add(E, address(E)), MemberChange::Remove(E));
     hosts.change_members(A, &remove, 10 * T).unwrap();
-    until(&mut hosts, 10, |it| it.view(E).unwrap().removed);
+    until(&mut hosts, 10, |cluster| cluster.view(E).unwrap().removed);
     let (count, read) = (write(&mut hosts, A), hosts.begin_read(E).unwrap());
     pass(&mut hosts, 1);
     hosts.change_members(A, &add, 20 * T).unwrap();
-    until(&mut hosts, 10, |it| {
-        matches!(it.member(E).unwrap().read(read), Some(Ok(_)))
+    until(&mut hosts, 10, |cluster| {
+        matches!(cluster.member(E).unwrap().read(read), Some(Ok(_)))
     });
     assert_eq!(write(&mut hosts, E), count + 1);
     assert_eq!(hosts.counts(E).starts, 1);
@@ -170,7 +174,7 @@ fn without_self_healing_it_is_told_how_to_rejoin() {
     hosts
         .change_members(A, &MemberChange::Remove(E), 10 * T)
         .unwrap();
-    until(&mut hosts, 10, |it| it.view(E).unwrap().removed);
+    until(&mut hosts, 10, |cluster| cluster.view(E).unwrap().removed);
     hosts.admin(A, Admin::ChangeMembers(MemberChange::Add(E, address(E))));
     stops(
         &mut hosts,

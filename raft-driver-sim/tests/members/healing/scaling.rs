@@ -14,10 +14,10 @@ const F: NodeId = NodeId(5);
 /// Three bootstrap nodes that list only each other, and three machines that are off.
 fn scaling() -> Hosts {
     let mut hosts = empty();
-    until(&mut hosts, 10, |it| {
+    until(&mut hosts, 10, |cluster| {
         [A, B, C]
             .iter()
-            .all(|id| member(it, *id).identity().is_some())
+            .all(|id| member(cluster, *id).identity().is_some())
     });
     let_a_lead(&mut hosts);
     hosts
@@ -35,15 +35,15 @@ fn empty() -> Hosts {
 
 /// The committed voters on the leader.
 fn voters(hosts: &Hosts) -> Vec<NodeId> {
-    let state = hosts.leader().map(|it| member(hosts, it).state());
-    let committed = state.filter(|it| it.membership().since() <= it.commit());
-    committed.map_or(Vec::new(), |it| it.membership().voters().collect())
+    let state = hosts.leader().map(|id| member(hosts, id).state());
+    let committed = state.filter(|state| state.membership().since() <= state.commit());
+    committed.map_or(Vec::new(), |state| state.membership().voters().collect())
 }
 
 #[track_caller]
 fn reaches(hosts: &mut Hosts, timeouts: u32, ids: &[NodeId]) {
-    until(hosts, timeouts, |it| {
-        let mut voters = voters(it);
+    until(hosts, timeouts, |cluster| {
+        let mut voters = voters(cluster);
         voters.sort();
         voters == ids
     });
@@ -126,7 +126,7 @@ fn an_extra_leader_that_stops_passes_over_the_other_extra_node() {
     for (leader, other) in [(D, E), (E, D)] {
         let mut hosts = five();
         hosts.admin(A, Admin::Transfer(Some(leader)));
-        until(&mut hosts, 10, |it| it.leader() == Some(leader));
+        until(&mut hosts, 10, |cluster| cluster.leader() == Some(leader));
         let count = write(&mut hosts, B);
         pass(&mut hosts, 2);
         let terms = hosts.leaders().len();
@@ -143,7 +143,9 @@ fn an_extra_leader_that_stops_passes_over_the_other_extra_node() {
 fn a_new_node_votes_only_when_it_has_caught_up() {
     let mut hosts = scaling();
     hosts.start(D);
-    until(&mut hosts, 10, |it| member(it, D).identity().is_some());
+    until(&mut hosts, 10, |cluster| {
+        member(cluster, D).identity().is_some()
+    });
     hosts.set_stalled(D, Lane::Transfer, true);
     pass(&mut hosts, 2 * SILENCE);
     assert_eq!(votes(&hosts, A, D), Some(false));
@@ -157,7 +159,9 @@ fn five_empty_nodes_bootstrap_with_the_listed_three() {
     hosts.start(D);
     hosts.start(E);
     reaches(&mut hosts, 30, &[A, B, C, D, E]);
-    until(&mut hosts, 10, |it| member(it, E).founders() == [A, B, C]);
+    until(&mut hosts, 10, |cluster| {
+        member(cluster, E).founders() == [A, B, C]
+    });
 }
 
 #[test]
@@ -165,7 +169,7 @@ fn five_empty_nodes_bootstrap_with_the_listed_three() {
 fn a_bootstrap_node_is_never_removed_even_by_an_extra_leader_in_ci() {
     let mut hosts = five();
     hosts.admin(A, Admin::Transfer(Some(D)));
-    until(&mut hosts, 10, |it| it.leader() == Some(D));
+    until(&mut hosts, 10, |cluster| cluster.leader() == Some(D));
     hosts.crash(A, Crash::Kill);
     hosts.crash(E, Crash::Kill);
     pass(&mut hosts, 5 * SILENCE);
@@ -195,7 +199,7 @@ fn a_node_that_an_operator_has_removed_stays_out_until_it_is_added_again() {
         let (add, remove) = (MemberChange::Add(E, address(E)), MemberChange::Remove(E));
         hosts.change_members(B, &remove, 10 * T).unwrap();
         restart(&mut hosts, E, Start::Auto);
-        until(&mut hosts, 20, |it| it.view(E).unwrap().removed);
+        until(&mut hosts, 20, |cluster| cluster.view(E).unwrap().removed);
         wipe(&mut hosts, E, Start::Auto);
         pass(&mut hosts, 2 * SILENCE);
         assert_eq!(votes(&hosts, A, E), None);
@@ -221,10 +225,10 @@ fn only_a_node_that_nobody_waits_for_is_a_former_member() {
     let remove = MemberChange::Remove(D);
     hosts.change_members(A, &remove, 10 * T).unwrap();
     pass(&mut hosts, 2);
-    assert_eq!([A, B].map(|it| former(&hosts, it)), [[D, E], [D, E]]);
+    assert_eq!([A, B].map(|id| former(&hosts, id)), [[D, E], [D, E]]);
 
     wipe(&mut hosts, C, Start::Auto);
-    until(&mut hosts, 40, |it| votes(it, A, C) != Some(true));
+    until(&mut hosts, 40, |cluster| votes(cluster, A, C) != Some(true));
     assert_eq!(former(&hosts, A), [D, E]);
     reaches(&mut hosts, 40, &[A, B, C]);
     hosts.start(E);
@@ -355,8 +359,8 @@ fn extra_nodes_stay_extra_through_a_lost_disk_and_a_recovery_in_ci() {
     let mut hosts = five();
     let before = hosts.counts(E).snapshots;
     wipe(&mut hosts, E, Start::Auto);
-    until(&mut hosts, 40, |it| {
-        it.counts(E).snapshots > before && is_ready(it, E)
+    until(&mut hosts, 40, |cluster| {
+        cluster.counts(E).snapshots > before && is_ready(cluster, E)
     });
     let count = write(&mut hosts, E);
     pass(&mut hosts, 2);
@@ -404,7 +408,7 @@ fn extra_nodes_get_no_majority_while_the_bootstrap_nodes_rejoin() {
     }
     assert!(
         !hosts
-            .run_until(40 * T, |it| has_extra_majority(it))
+            .run_until(40 * T, |cluster| has_extra_majority(cluster))
             .unwrap()
     );
     reaches(&mut hosts, 1, &[A, B, C, D, E]);
@@ -416,7 +420,7 @@ fn extra_nodes_get_no_majority_while_the_bootstrap_nodes_rejoin() {
     }
     assert!(
         !hosts
-            .run_until(40 * T, |it| has_extra_majority(it))
+            .run_until(40 * T, |cluster| has_extra_majority(cluster))
             .unwrap()
     );
     for node in [B, C] {
@@ -470,7 +474,7 @@ fn an_extra_node_waits_for_its_vote_so_that_a_permanent_voter_can_always_heal_in
         assert!(reason.contains("too few of the permanent"), "{reason}");
     }
     wipe(&mut hosts, B, Start::Auto);
-    until(&mut hosts, 60, |it| is_ready(it, B));
+    until(&mut hosts, 60, |cluster| is_ready(cluster, B));
 }
 
 /// With or without scaling, A, B and C could otherwise bootstrap beside D and E.
@@ -496,7 +500,7 @@ fn unlisted_voters_get_no_majority_while_the_listed_ones_rejoin() {
 fn a_voter_becomes_an_extra_node_only_if_the_permanent_ones_stay_ahead() {
     let is_extra = |hosts: &Hosts| {
         let members = member(hosts, A).stats().log.unwrap().members;
-        members.iter().any(|it| it.id == D && it.extra)
+        members.iter().any(|status| status.id == D && status.extra)
     };
     let mut hosts = scaling();
     continue_from(&mut hosts, A);
@@ -556,11 +560,11 @@ fn a_promoted_extra_node_stays_a_voter_and_is_reported_while_it_is_missing() {
     pass(&mut hosts, 2 * SILENCE);
     assert_eq!(voters(&hosts).len(), 4);
 
-    let missing = |it: &Hosts| member(it, A).stats().log.unwrap().missing;
+    let missing = |cluster: &Hosts| member(cluster, A).stats().log.unwrap().missing;
     assert_eq!(missing(&hosts), []);
     wipe(&mut hosts, D, Start::Auto);
-    until(&mut hosts, 20, |it| missing(it) == [D]);
-    until(&mut hosts, 20, |it| missing(it).is_empty());
+    until(&mut hosts, 20, |cluster| missing(cluster) == [D]);
+    until(&mut hosts, 20, |cluster| missing(cluster).is_empty());
     assert_eq!(votes(&hosts, A, D), Some(true));
 }
 
@@ -569,9 +573,11 @@ fn a_node_that_creates_its_files_for_longer_than_the_silence_joins_in_the_end() 
     let mut hosts = scaling();
     hosts.set_job_time(D, Lane::Image, 3 * SILENCE * T / 2..=3 * SILENCE * T / 2);
     hosts.start(D);
-    until(&mut hosts, 20, |it| votes(it, A, D).is_some());
-    until(&mut hosts, 2 * SILENCE, |it| votes(it, A, D).is_none());
-    until(&mut hosts, 10 * SILENCE, |it| is_ready(it, D));
+    until(&mut hosts, 20, |cluster| votes(cluster, A, D).is_some());
+    until(&mut hosts, 2 * SILENCE, |cluster| {
+        votes(cluster, A, D).is_none()
+    });
+    until(&mut hosts, 10 * SILENCE, |cluster| is_ready(cluster, D));
 }
 
 /// The slowest sync with which a cluster must make progress, in election timeouts.
@@ -596,9 +602,11 @@ fn on_slow_disks_a_node_is_not_removed_while_it_creates_its_files_in_ci() {
     reaches(&mut hosts, 2 * SILENCE, &[A, B, C, E]);
     slow_down(&mut hosts, &[A, B, C, D, E]);
     hosts.start(D);
-    until(&mut hosts, 100 * SLOW_SYNC, |it| votes(it, A, D).is_some());
-    until(&mut hosts, 200 * SLOW_SYNC, |it| {
-        votes(it, A, D) != Some(false)
+    until(&mut hosts, 100 * SLOW_SYNC, |cluster| {
+        votes(cluster, A, D).is_some()
+    });
+    until(&mut hosts, 200 * SLOW_SYNC, |cluster| {
+        votes(cluster, A, D) != Some(false)
     });
     assert_eq!(votes(&hosts, A, D), Some(true));
 }
@@ -607,7 +615,7 @@ fn on_slow_disks_a_node_is_not_removed_while_it_creates_its_files_in_ci() {
 #[ignore = "slow: .ci/run runs it"]
 fn on_slow_disks_a_node_is_not_removed_while_it_installs_a_snapshot_in_ci() {
     let mut hosts = five();
-    let changed_at = |it: &Hosts| member(it, A).state().membership().since();
+    let changed_at = |cluster: &Hosts| member(cluster, A).state().membership().since();
     let (before, snapshots) = (changed_at(&hosts), hosts.counts(D).snapshots);
     hosts.partition(&[D]);
     write(&mut hosts, A);
@@ -620,8 +628,8 @@ fn on_slow_disks_a_node_is_not_removed_while_it_installs_a_snapshot_in_ci() {
     hosts.set_job_time(D, Lane::Log, installation..=installation);
     slow_down(&mut hosts, &[A, B, C, E]);
     let goal = member(&hosts, A).state().commit();
-    until(&mut hosts, 200 * SLOW_SYNC, |it| {
-        member(it, D).state().commit() >= goal
+    until(&mut hosts, 200 * SLOW_SYNC, |cluster| {
+        member(cluster, D).state().commit() >= goal
     });
     assert_eq!(changed_at(&hosts), before, "the membership has changed");
     assert!(hosts.counts(D).snapshots > snapshots);
@@ -635,5 +643,7 @@ fn on_slow_disks_a_stopped_node_is_removed_after_the_given_time_in_ci() {
     pass(&mut hosts, 10 * SLOW_SYNC);
     let leader = hosts.leader().unwrap();
     hosts.crash(D, Crash::Kill);
-    until(&mut hosts, SILENCE + 5, |it| votes(it, leader, D).is_none());
+    until(&mut hosts, SILENCE + 5, |cluster| {
+        votes(cluster, leader, D).is_none()
+    });
 }

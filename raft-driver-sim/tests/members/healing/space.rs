@@ -35,7 +35,7 @@ fn a_damaged_member_deletes_its_old_files_only_if_it_needs_their_space_in_ci() {
         let mut hosts = with_state();
         hosts.disk(C).set_capacity(capacity);
         corrupt_state_file(&mut hosts);
-        until(&mut hosts, 30, |it| is_ready(it, C));
+        until(&mut hosts, 30, |cluster| is_ready(cluster, C));
         hosts.crash(B, Crash::Kill);
         overwrite(&mut hosts);
         let kept = hosts.disk(C).files("aside/1/snapshots/");
@@ -54,7 +54,7 @@ fn the_files_of_another_cluster_are_never_deleted() {
     let before = contents(&foreign, "snapshots/");
     hosts.swap_disk(C, foreign);
     corrupt_state_file(&mut hosts);
-    until(&mut hosts, 30, |it| is_ready(it, C));
+    until(&mut hosts, 30, |cluster| is_ready(cluster, C));
     hosts.disk(C).fill(4_000);
     pass(&mut hosts, 20);
     assert!(!before.is_empty() && contents(hosts.disk(C), "aside/1/snapshots/") == before);
@@ -68,7 +68,7 @@ fn a_damaged_member_without_inodes_waits_for_them() {
     pass(&mut hosts, 30);
     assert!(hosts.view(C).is_some() && !is_ready(&hosts, C));
     hosts.disk(C).end_faults();
-    until(&mut hosts, 30, |it| is_ready(it, C));
+    until(&mut hosts, 30, |cluster| is_ready(cluster, C));
 }
 
 /// Starts `C` on an empty disk that cannot hold the state, and returns its intact one.
@@ -95,7 +95,7 @@ fn an_intact_disk_is_not_removed_for_one_that_cannot_hold_the_state() {
 fn a_replacement_is_reported_as_too_small_only_once_it_has_measured_its_disk() {
     let has_warned = |hosts: &Hosts| {
         let (names, bits) = member(hosts, A).markers();
-        let bit = names.iter().position(|it| *it == "ReplacementTooSmall");
+        let bit = names.iter().position(|name| *name == "ReplacementTooSmall");
         bits >> bit.unwrap() & 1 == 1
     };
     for is_full in [false, true] {
@@ -126,7 +126,7 @@ fn a_small_replacement_is_admitted_when_it_has_grown_or_the_state_has_shrunk_in_
             true => hosts.disk(C).set_capacity(DISK),
             false => _ = hosts.call(A, &Write::clear(), T).unwrap().unwrap(),
         }
-        until(&mut hosts, 20, |it| is_ready(it, C));
+        until(&mut hosts, 20, |cluster| is_ready(cluster, C));
     }
 }
 
@@ -148,13 +148,13 @@ fn a_disk_is_not_removed_while_the_other_follower_cannot_catch_up() {
 fn a_removal_that_only_the_leader_has_stored_needs_the_third_voter() {
     let mut hosts = bootstrapped(3, Start::Auto);
     let volume = wipe(&mut hosts, C, Start::Auto);
-    until(&mut hosts, 15, |it| votes(it, A, C).is_none());
+    until(&mut hosts, 15, |cluster| votes(cluster, A, C).is_none());
     hosts.crash(B, Crash::PowerCut);
     hosts.swap_disk(C, volume);
     hosts.start(C);
     pass(&mut hosts, 30);
     assert_eq!(hosts.leader(), None);
     hosts.start(B);
-    until(&mut hosts, 40, |it| is_ready(it, C));
+    until(&mut hosts, 40, |cluster| is_ready(cluster, C));
     assert_eq!(write(&mut hosts, C), 2);
 }

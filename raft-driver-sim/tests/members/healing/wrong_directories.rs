@@ -28,7 +28,7 @@ fn runs(settings: &str, steps: &[&str]) -> impl Iterator<Item = bool> {
         &["expect responses"],
     ]
     .concat();
-    let attached = steps.iter().filter(|it| it.contains("attach")).count() as u64;
+    let attached = steps.iter().filter(|step| step.contains("attach")).count() as u64;
     let run = move |seed: u64| {
         let script = format!("seed = {seed}\nsteps = {steps:?}\n[cluster]\n{settings}");
         let (totals, result) = Swarm::from_script(&script).unwrap().run(None);
@@ -107,7 +107,9 @@ fn continues_from_b(hosts: &mut Hosts, writes: u64) {
     [A, C].into_iter().for_each(|node| _ = hosts.wipe(node));
     recover_node(hosts, B);
     [A, C].into_iter().for_each(|node| hosts.start(node));
-    until(hosts, 60, |it| is_ready(it, A) && is_ready(it, C));
+    until(hosts, 60, |cluster| {
+        is_ready(cluster, A) && is_ready(cluster, C)
+    });
     assert_eq!(write(hosts, A), writes + 1);
 }
 
@@ -136,7 +138,9 @@ fn a_copy_that_has_counted_past_its_original_stops_the_cluster_which_loses_nothi
     write(&mut hosts, A);
     let copy = copy_of(&hosts, A);
     [B, C].into_iter().for_each(|node| hosts.start(node));
-    until(&mut hosts, 60, |it| is_ready(it, B) && is_ready(it, C));
+    until(&mut hosts, 60, |cluster| {
+        is_ready(cluster, B) && is_ready(cluster, C)
+    });
     let writes = write(&mut hosts, B);
     pass(&mut hosts, 4);
 
@@ -234,7 +238,7 @@ fn a_leader_whose_word_does_not_count_cannot_overwrite_committed_entries() {
     assert_eq!(other_cluster(&hosts, A), Some(B));
     [A, B, C]
         .into_iter()
-        .for_each(|it| hosts.crash(it, Crash::Kill));
+        .for_each(|node| hosts.crash(node, Crash::Kill));
     recover_node(&mut hosts, A);
     assert_eq!(write(&mut hosts, A), writes + 1);
 }

@@ -62,7 +62,7 @@ impl Test {
 
     #[track_caller]
     fn await_leader(&mut self, node: NodeId) {
-        let leads = |it: &mut Cluster<'_, _>| lease_term(it, node).is_some();
+        let leads = |cluster: &mut Cluster<'_, _>| lease_term(cluster, node).is_some();
         assert!(self.hosts.run_until(TIMEOUT, leads).unwrap());
     }
 
@@ -108,7 +108,7 @@ fn a_damaged_leader_transfers_leadership_and_stays_a_voter_in_ci() {
         let leader = test.hosts.leader().unwrap();
         assert_ne!(leader, A);
         test.hosts.crash(leader, Crash::Kill);
-        let leads = |it: &mut Cluster<'_, _>| it.leader() == Some(A);
+        let leads = |cluster: &mut Cluster<'_, _>| cluster.leader() == Some(A);
         assert!(!test.hosts.run_until(SETTLE, leads).unwrap());
         test.insert(test.hosts.leader().unwrap(), 1);
         test.hosts.start(leader);
@@ -137,7 +137,7 @@ fn a_rebuild_that_would_not_fit_changes_nothing() {
 #[ignore = "slow: .ci/run runs it"]
 fn the_leadership_stays_if_all_databases_are_damaged_in_ci() {
     let mut test = Test::led_by_a();
-    VOTERS.into_iter().for_each(|it| test.damage(it));
+    VOTERS.into_iter().for_each(|voter| test.damage(voter));
     test.hosts.run_for(SETTLE).unwrap();
     let leader = test.hosts.leader().unwrap();
     let (term, [follower, _]) = (lease_term(&test.hosts, leader), others(leader));
@@ -196,7 +196,7 @@ fn a_node_that_needs_the_export_of_a_damaged_leader_waits_for_an_intact_one_in_c
         test.hosts.set_paused(C, false);
         test.hosts.run_for(MINUTE).unwrap();
         test.expect_wait(C, "the leader, node 0, is damaged");
-        assert!(test.status(A).members.iter().all(|it| it.votes));
+        assert!(test.status(A).members.iter().all(|status| status.votes));
         test.insert(B, 1);
         test.hosts.crash(B, Crash::Kill);
         test.hosts.run_for(MINUTE).unwrap();
@@ -314,7 +314,7 @@ fn a_member_that_is_elected_during_its_import_steps_down_after_the_rejection() {
     test.insert(A, 1);
     test.hosts.crash(A, Crash::Kill);
     test.hosts.start(B);
-    let leads = |it: &mut Cluster<'_, _>| it.leader() == Some(C);
+    let leads = |cluster: &mut Cluster<'_, _>| cluster.leader() == Some(C);
     assert!(test.hosts.run_until(TIMEOUT, leads).unwrap());
     test.hosts.heal(C);
     test.hosts.partition(&[C]);

@@ -50,8 +50,8 @@ fn a_trace_shows_the_term_that_is_offered_with_an_export() {
     let end = hosts.now();
     drop(hosts);
     let moments = Timeline::new(&recorder.finish(setup().header(1), end)).moments;
-    let mut of_b = moments.iter().filter(|it| it.node == B);
-    assert!(of_b.any(|it| it.what.starts_with("is asked to raise its term")));
+    let mut of_b = moments.iter().filter(|moment| moment.node == B);
+    assert!(of_b.any(|moment| moment.what.starts_with("is asked to raise its term")));
 }
 
 /// Only the database shows that this disk has had entries.
@@ -64,7 +64,7 @@ fn no_other_cluster_replaces_a_database_whose_state_file_is_from_before_its_firs
     test.insert(C, 3);
     test.hosts.run_for(SETTLE).unwrap();
     let own = test.place(C).get();
-    let [_, _, disk] = VOTERS.map(|it| test.hosts.wipe(it));
+    let [_, _, disk] = VOTERS.map(|voter| test.hosts.wipe(voter));
     for (node, place) in VOTERS.into_iter().zip(initial_places()) {
         test.restart_with(node, place.get());
     }

@@ -15,7 +15,10 @@ fn precious() -> Tables {
 /// The progress as a release before 0.1.4 saves it. A field with an unknown name is ignored, as the cluster id is by those releases.
 fn without_cluster_id(mut tables: Tables) -> Tables {
     let head = tables.progress.get_mut(&0).unwrap();
-    let at = head.windows(7).position(|it| it == b"cluster").unwrap();
+    let at = head
+        .windows(7)
+        .position(|window| window == b"cluster")
+        .unwrap();
     head[at] = b'x';
     tables
 }
@@ -30,7 +33,7 @@ impl Test {
     /// The node stops without a change of its database, and the others do not give it a place.
     #[track_caller]
     fn expect_refusal(&mut self, node: NodeId, tables: &Tables) {
-        let voters = |it: &Test| it.status(others(node)[0]).members;
+        let voters = |test: &Test| test.status(others(node)[0]).members;
         let before = voters(self).len();
         self.hosts.run_for(TIMEOUT).unwrap();
         let error = self.hosts.error(node).unwrap();
@@ -105,8 +108,9 @@ fn a_database_that_is_swapped_during_a_healing_is_kept() {
     let (foreign, mut test) = (other.place(C).get(), Test::with_rows(3));
     let own = test.place(C).get();
     test.wipe_beside(C, own.clone());
-    let is_admitted =
-        |it: &mut Cluster<'_, OnDisk<List>>| it.member(C).unwrap().member().identity().is_some();
+    let is_admitted = |cluster: &mut Cluster<'_, OnDisk<List>>| {
+        cluster.member(C).unwrap().member().identity().is_some()
+    };
     assert!(test.hosts.run_until(TIMEOUT, is_admitted).unwrap());
     test.hosts.expect_error(C, REFUSAL);
     test.restart_with(C, foreign.clone());
@@ -241,7 +245,7 @@ fn a_backup_replaces_no_data_and_never_joins() {
             Box::new(Random::new(1, Stream::Script)),
             Duration::ZERO,
         );
-        parts.and_then(|it| it.files.accept()).map(drop)
+        parts.and_then(|parts| parts.files.accept()).map(drop)
     };
     let error = restore(&mut test, precious()).unwrap_err().to_string();
     assert!(error.contains("which the backup would replace"), "{error}");

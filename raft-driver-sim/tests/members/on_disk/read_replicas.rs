@@ -66,7 +66,9 @@ impl<S: Storage<Command = u8, Answer = usize> + 'static> Site<S> {
         let status = status.unwrap();
         assert!(status.is_ready(node), "{status:?}");
         let mut members = status.members.iter();
-        assert!(members.all(|it| it.learner == (it.id == REPLICA) && it.votes != it.learner));
+        assert!(members.all(
+            |status| status.learner == (status.id == REPLICA) && status.votes != status.learner
+        ));
     }
 
     fn delete_database(&mut self, node: NodeId) {
@@ -111,8 +113,8 @@ fn voters_that_have_lost_their_databases_fetch_that_of_a_replica() {
         site.hosts.crash(REPLICA, Crash::Kill);
         site.insert(A, 1);
         let voters = &VOTERS[..voters];
-        voters.iter().for_each(|it| site.delete_database(*it));
-        voters.iter().for_each(|it| site.hosts.start(*it));
+        voters.iter().for_each(|voter| site.delete_database(*voter));
+        voters.iter().for_each(|voter| site.hosts.start(*voter));
         site.hosts.run_for(SETTLE).unwrap();
         assert_eq!(site.hosts.leader(), None);
         site.hosts.start(REPLICA);

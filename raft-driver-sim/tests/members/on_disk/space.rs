@@ -58,7 +58,9 @@ fn warns_with(test: &mut Test, node: NodeId, capacity: u64) -> bool {
     assert!(status.has_room);
     let seen = &test.status(others(node)[1]).members[node.0 as usize];
     assert_eq!(seen.cannot_export, status.cannot_export.is_some());
-    status.cannot_export.is_some_and(|it| it.contains("space"))
+    status
+        .cannot_export
+        .is_some_and(|reason| reason.contains("space"))
 }
 
 #[test]
@@ -152,7 +154,7 @@ fn a_follower_whose_database_is_full_receives_an_export_despite_its_backlog_in_c
 fn the_backlog_of_a_full_database_is_limited_even_if_a_deletion_needs_that_follower() {
     let (mut test, follower) = with_blocked_follower(Some(ExportError::Pin));
     let (leader, last) = (test.hosts.leader().unwrap(), test.status(follower).last);
-    let third = others(leader).into_iter().find(|it| *it != follower);
+    let third = others(leader).into_iter().find(|other| *other != follower);
     test.hosts.crash(third.unwrap(), Crash::Kill);
     test.hosts.propose(leader, &POP).unwrap();
     test.hosts.run_for(TIMEOUT).unwrap();
@@ -260,12 +262,12 @@ fn a_follower_that_restarts_without_a_free_byte_still_compacts_its_log_in_ci() {
 
 #[test]
 fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database() {
-    let log = |it: &SimDir| it.files("log/").iter().map(|it| it.1).sum::<u64>();
+    let log = |dir: &SimDir| dir.files("log/").iter().map(|file| file.1).sum::<u64>();
     for loses_database in [false, true] {
         let (mut test, follower) = with_follower_without_a_byte(true, false);
         let (leader, before) = (test.hosts.leader().unwrap(), log(test.hosts.disk(follower)));
         test.insert(leader, 1);
-        let is_deleted = |it: &mut Cluster<'_, _>| log(it.disk(follower)) < before / 2;
+        let is_deleted = |cluster: &mut Cluster<'_, _>| log(cluster.disk(follower)) < before / 2;
         assert!(test.hosts.run_until(TIMEOUT, is_deleted).unwrap());
         test.hosts.set_stalled(follower, Lane::Transfer, true);
         test.cut_power(follower);
@@ -307,7 +309,9 @@ fn a_former_leader_deletes_its_uncommitted_entries_for_an_export() {
     test.hosts.disk(former).fill(0);
     test.insert(others(former)[0], 2 * MANY);
     test.hosts.run_for(2 * SETTLE).unwrap();
-    others(former).into_iter().for_each(|it| test.compact(it));
+    others(former)
+        .into_iter()
+        .for_each(|other| test.compact(other));
     let disk = test.hosts.disk(former);
     disk.end_faults();
     disk.set_capacity(disk.used());

@@ -27,41 +27,41 @@ impl StateMachine for Program {
     type Answer = usize;
 
     fn apply(&mut self, row: u8, at: &At) -> usize {
-        either!(self, it => it.apply(row, at))
+        either!(self, inner => inner.apply(row, at))
     }
 }
 
 impl Storage for Program {
     fn image(&self) -> io::Result<WriteImage> {
-        either!(self, it => it.image())
+        either!(self, inner => inner.image())
     }
 
     fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {
-        either!(self, it => it.restore(image))
+        either!(self, inner => inner.restore(image))
     }
 
     fn fingerprint(&self) -> io::Result<Option<u64>> {
-        either!(self, it => it.fingerprint())
+        either!(self, inner => inner.fingerprint())
     }
 
     fn save(&mut self, progress: &[u8]) -> io::Result<bool> {
-        either!(self, it => it.save(progress))
+        either!(self, inner => inner.save(progress))
     }
 
     fn saved(&self) -> io::Result<Option<Vec<u8>>> {
-        either!(self, it => it.saved())
+        either!(self, inner => inner.saved())
     }
 
     fn holds_data(&self) -> io::Result<Option<bool>> {
-        either!(self, it => it.holds_data())
+        either!(self, inner => inner.holds_data())
     }
 
     fn database(&self) -> Option<&dyn Transactions<u8, usize>> {
-        either!(self, it => it.database())
+        either!(self, inner => inner.database())
     }
 
     fn database_mut(&mut self) -> Option<&mut dyn Transactions<u8, usize>> {
-        either!(self, it => it.database_mut())
+        either!(self, inner => inner.database_mut())
     }
 }
 
@@ -83,7 +83,7 @@ fn members_that_have_switched_and_members_that_have_not_heal_each_other() {
             hosts.read(node, TIMEOUT).unwrap();
         }
         hosts.run_for(2 * SETTLE).unwrap();
-        assert!(places.iter().all(|it| it.get().rows == rows));
+        assert!(places.iter().all(|place| place.get().rows == rows));
     };
     insert_and_compare(&mut hosts, 3);
     for next in [A, B] {

@@ -123,7 +123,7 @@ impl Clients {
             .calls
             .iter()
             .filter(|(_, (_, deadline))| *deadline <= self.now);
-        for ((node, ticket), call) in Vec::from_iter(late.map(|(key, it)| (*key, it.0))) {
+        for ((node, ticket), call) in Vec::from_iter(late.map(|(key, call)| (*key, call.0))) {
             self.calls.remove(&(node, ticket));
             cluster
                 .member_mut(node)

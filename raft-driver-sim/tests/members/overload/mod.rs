@@ -242,7 +242,7 @@ impl Service {
         let used = |(name, length): (String, u64)| {
             let mut bytes = vec![0; length as usize];
             disk.open(&name).unwrap().read_at(0, &mut bytes).unwrap();
-            bytes.iter().rposition(|it| *it != 0).unwrap_or(0) as u64
+            bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) as u64
         };
         disk.files("log/").into_iter().map(used).sum()
     }
@@ -368,7 +368,10 @@ fn assert_capacity_is_used(load: u32, retries: u32, place: Place, timeouts: &'st
 #[ignore = "slow: .ci/run runs it"]
 fn most_of_the_capacity_serves_clients_that_still_wait_and_all_patient_ones_in_ci() {
     for (load, retries) in [(2, 2), (10, 0)] {
-        for (place, timeouts) in PLACES.into_iter().flat_map(|it| [(it, EQUAL), (it, MIXED)]) {
+        for (place, timeouts) in PLACES
+            .into_iter()
+            .flat_map(|place| [(place, EQUAL), (place, MIXED)])
+        {
             assert_capacity_is_used(load, retries, place, timeouts);
         }
     }
@@ -450,7 +453,10 @@ fn clients_that_leave_before_any_result_can_arrive_make_no_others_fail_in_ci() {
 #[ignore = "slow: .ci/run runs it"]
 fn clients_are_served_if_each_command_is_costly_or_a_link_is_saturated_in_ci() {
     const LOWER_CAPACITY: u32 = USUAL_RATE / 2;
-    for (place, is_link) in PLACES.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+    for (place, is_link) in PLACES
+        .into_iter()
+        .flat_map(|place| [(place, false), (place, true)])
+    {
         let mut service = Service::new(place, EQUAL, NEWEST_FIRST);
         let leader = service.cluster.leader().unwrap();
         match is_link {

@@ -60,7 +60,7 @@ fn idle_slow_filtered_or_dead_peers_losses_and_pauses_raise_no_false_alarm() {
             pair.b.reads = false;
             pair.write(&vec![7; 3 << 20]);
         },
-        |pair| pair.b.admits = Box::new(|it, _| !crate::Transport::is_disguised(it)),
+        |pair| pair.b.admits = Box::new(|datagram, _| !crate::Transport::is_disguised(datagram)),
         |pair| pair.is_cut = true,
         |pair| {
             let mut counts = 0_u32..;

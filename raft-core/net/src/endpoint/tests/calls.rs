@@ -25,14 +25,15 @@ fn call(node: &mut Node, address: SocketAddr) -> Vec<u8> {
 
 fn calls_of(node: &Node) -> usize {
     let sent = node.sent.iter();
-    sent.filter(|(_, it)| it.starts_with(b"\xc0call")).count()
+    sent.filter(|(_, datagram)| datagram.starts_with(b"\xc0call"))
+        .count()
 }
 
 /// Adds the caller to the peers of `b`, as its member would.
 fn name_caller(pair: &mut Pair, address: SocketAddr, is_former: bool) {
     let datagrams = &mut pair.b.endpoint.datagrams;
-    datagrams.set_peers(pair.now, &[(A, address.into())], |it| {
-        it.is_former = is_former
+    datagrams.set_peers(pair.now, &[(A, address.into())], |peer| {
+        peer.is_former = is_former
     });
 }
 
@@ -67,7 +68,9 @@ fn a_replayed_call_gets_one_shorter_response_and_does_not_block_the_caller() {
         pair.b.receive(pair.now, &recording, source);
         pair.pass(T);
     }
-    assert!(matches!(&pair.b.sent[..], [(to, it)] if *to == old && it.len() < recording.len()));
+    assert!(
+        matches!(&pair.b.sent[..], [(to, datagram)] if *to == old && datagram.len() < recording.len())
+    );
 
     pair.is_cut = false;
     pair.pass(T * 2);
@@ -108,8 +111,8 @@ fn a_caller_is_not_heard_once_the_member_has_another_address_for_its_id() {
 fn a_call_reports_the_new_address_of_a_former_member_once_it_is_silent() {
     let mut pair = Pair::connected();
     let datagrams = &mut pair.b.endpoint.datagrams;
-    datagrams.set_peers(pair.now, &[(A, address(A).into())], |it| {
-        it.is_former = true
+    datagrams.set_peers(pair.now, &[(A, address(A).into())], |peer| {
+        peer.is_former = true
     });
     let new = address(NodeId(8));
     let call = call(&mut pair.a, new);
@@ -125,8 +128,9 @@ fn a_call_needs_the_key_the_same_initial_members_and_a_unicast_address() {
     let (mut thief, mut foreign) = (settings(A, &[B]), settings(A, &[B]));
     thief.keys = Some(keyring(&[2]));
     foreign.identity = Identity::new("test", A, Membership::new(&[A]).unwrap());
-    let mut refused =
-        Vec::from([thief, foreign].map(|it| call(&mut Node::start(T, &it), address(A))));
+    let mut refused = Vec::from(
+        [thief, foreign].map(|settings| call(&mut Node::start(T, &settings), address(A))),
+    );
     for address in ["0.0.0.0:1", "10.0.0.1:0", "224.0.0.1:1"] {
         refused.push(call(&mut pair.a, address.parse().unwrap()));
     }
@@ -138,7 +142,7 @@ fn a_call_needs_the_key_the_same_initial_members_and_a_unicast_address() {
     }
     refused
         .iter()
-        .for_each(|it| pair.b.receive(T, it, address(A)));
+        .for_each(|datagram| pair.b.receive(T, datagram, address(A)));
     assert_eq!(pair.b.events, []);
     let counts = pair.b.endpoint.drops().counts();
     assert_eq!(counts.values().sum::<u64>(), refused.len() as u64);

@@ -21,7 +21,12 @@ fn eight_frames_share_an_acknowledgment() {
     }
     assert_eq!(pair.b.frames().len(), 160);
     // QUIC skips a packet number now and then, and the gap is reported at once.
-    let count = pair.b.sent.iter().filter(|(_, it)| is_quic(it)).count();
+    let count = pair
+        .b
+        .sent
+        .iter()
+        .filter(|(_, datagram)| is_quic(datagram))
+        .count();
     assert!(count <= 25, "{count}");
 }
 

@@ -88,15 +88,16 @@ fn handshakes_look_like_quic_and_do_not_replace_the_challenges() {
         pair.pass(T / 2);
     }
     let sent = || pair.a.sent.iter().map(|(_, datagram)| datagram);
-    let is_quic = |it: &&Vec<u8>| it[0] & 0x40 != 0;
+    let is_quic = |datagram: &&Vec<u8>| datagram[0] & 0x40 != 0;
     assert_eq!(
         sent()
             .filter(is_quic)
-            .filter(|it| Transport::is_disguised(it) && (100..200).contains(&it.len()))
+            .filter(|datagram| Transport::is_disguised(datagram)
+                && (100..200).contains(&datagram.len()))
             .count(),
         12
     );
-    assert_eq!(sent().filter(|it| !is_quic(it)).count(), 3);
+    assert_eq!(sent().filter(|datagram| !is_quic(datagram)).count(), 3);
 }
 
 #[test]

@@ -208,9 +208,13 @@ fn replays_from_another_address_get_only_a_few_empty_frames() {
         pair.b.receive(pair.now, &recording, v4(66));
         pair.pass(Duration::from_millis(20));
     }
-    let trials: Vec<_> = pair.b.sent.iter().filter(|it| it.0 == v4(66)).collect();
+    let trials: Vec<_> = pair.b.sent.iter().filter(|sent| sent.0 == v4(66)).collect();
     assert!((1..=20).contains(&trials.len()), "{}", trials.len());
-    assert!(trials.iter().all(|(_, it)| it.len() <= recording.len()));
+    assert!(
+        trials
+            .iter()
+            .all(|(_, datagram)| datagram.len() <= recording.len())
+    );
     assert_eq!(destination(&pair.b), Some(v4(1)));
 }
 
@@ -224,7 +228,7 @@ fn two_peers_that_have_both_moved_find_each_other_through_a_third() {
             .datagrams
             .peers
             .iter_mut()
-            .for_each(|it| it.may_move = true);
+            .for_each(|peer| peer.may_move = true);
         node
     };
     let mut now = Duration::ZERO;
@@ -242,10 +246,10 @@ fn two_peers_that_have_both_moved_find_each_other_through_a_third() {
                 node.endpoint.flush(now, &mut sent);
                 let source = node.sources[0];
                 for (to, datagram) in sent {
-                    let receiver = nodes.iter_mut().find(|it| it.at.contains(&to));
+                    let receiver = nodes.iter_mut().find(|node| node.at.contains(&to));
                     receiver
                         .into_iter()
-                        .for_each(|it| it.receive(now, &datagram, source));
+                        .for_each(|node| node.receive(now, &datagram, source));
                 }
             }
         }

@@ -135,8 +135,11 @@ impl Node {
             self.record(event);
         }
         for (to, datagram) in &self.sent[before..] {
-            let is_v4 = |it: &SocketAddr| it.ip().to_canonical().is_ipv4();
-            if let Some(&source) = self.sources.iter().find(|it| is_v4(it) == is_v4(to))
+            let is_v4 = |address: &SocketAddr| address.ip().to_canonical().is_ipv4();
+            if let Some(&source) = self
+                .sources
+                .iter()
+                .find(|address| is_v4(address) == is_v4(to))
                 && !is_cut
                 && other.at.contains(to)
                 && (other.admits)(datagram, source)
@@ -155,7 +158,7 @@ impl Node {
     }
 
     pub(super) fn count(&self, event: &LinkEvent) -> usize {
-        self.events.iter().filter(|it| *it == event).count()
+        self.events.iter().filter(|seen| *seen == event).count()
     }
 
     pub(super) fn dropped(&self, reason: &str) -> u64 {

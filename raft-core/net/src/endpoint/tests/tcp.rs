@@ -102,7 +102,10 @@ impl Host {
             }
         }
         for (id, stream) in &mut self.sockets.open {
-            let arrives = other.has_tcp && stream.to.is_some_and(|it| other.node.at.contains(&it));
+            let arrives = other.has_tcp
+                && stream
+                    .to
+                    .is_some_and(|address| other.node.at.contains(&address));
             if arrives && stream.other_end.is_none() {
                 let accepted = *stream.other_end.insert(other.accept(now));
                 other.sockets.open.entry(accepted).or_default().other_end = Some(*id);
@@ -120,7 +123,7 @@ impl Host {
 
     fn streams(&mut self, is_opened: bool) -> impl Iterator<Item = &mut Stream> {
         let all = self.sockets.open.values_mut();
-        all.filter(move |it| it.to.is_some() == is_opened)
+        all.filter(move |stream| stream.to.is_some() == is_opened)
     }
 }
 
@@ -203,7 +206,7 @@ fn everything_passes_without_udp_and_accepted_connections_carry_only_signs_of_li
         assert_eq!((host.carrier(), host.sockets.opened), (Carrier::Tcp, 2));
         for stream in host.streams(false) {
             let lengths = lengths(&stream.written);
-            assert!(lengths.len() > 30 && lengths[1..].iter().all(|it| *it == 0));
+            assert!(lengths.len() > 30 && lengths[1..].iter().all(|length| *length == 0));
         }
     }
 }
@@ -270,7 +273,9 @@ fn heartbeats_pass_a_stalled_stream_and_silent_connections_are_replaced() {
     assert_eq!(net.a.sockets.segments, [Some(1_220), None, Some(1_220)]);
 
     // Only the way back is dead.
-    net.b.streams(false).for_each(|it| it.is_stalled = true);
+    net.b
+        .streams(false)
+        .for_each(|stream| stream.is_stalled = true);
     net.pass(3 * T + T / 4);
     assert_eq!(net.a.sockets.opened, 5);
     assert!(net.carries_heartbeat());
@@ -281,7 +286,9 @@ fn heartbeats_pass_a_stalled_stream_and_silent_connections_are_replaced() {
 #[test]
 fn a_partition_does_not_make_the_segments_small() {
     let mut net = Net::over_tcp();
-    net.a.streams(true).for_each(|it| it.is_stalled = true);
+    net.a
+        .streams(true)
+        .for_each(|stream| stream.is_stalled = true);
     net.pass(4 * T);
     assert_eq!(
         net.a.sockets.segments,
@@ -294,10 +301,14 @@ fn heartbeats_that_have_waited_for_a_timeout_are_dropped() {
     let mut net = Net::over_tcp();
     // The challenges are renewed at even timeouts, and the heartbeats must stay fresh.
     net.pass(T + T / 4);
-    net.a.streams(true).for_each(|it| it.is_stalled = true);
+    net.a
+        .streams(true)
+        .for_each(|stream| stream.is_stalled = true);
     assert!((0..50).all(|_| !net.carries_heartbeat()));
     net.pass(T);
-    net.a.streams(true).for_each(|it| it.is_stalled = false);
+    net.a
+        .streams(true)
+        .for_each(|stream| stream.is_stalled = false);
     net.pass(STEP);
     // The first one was offered to the socket.
     assert_eq!(net.b.node.packets, [HEARTBEAT]);
@@ -312,7 +323,7 @@ fn strangers_are_limited_in_number_and_time_and_displace_no_member() {
         strangers
     };
     let strangers = flood(&mut net);
-    let is_open = |it: &&Connection| net.b.sockets.open.contains_key(it);
+    let is_open = |connection: &&Connection| net.b.sockets.open.contains_key(connection);
     assert!(strangers.iter().filter(is_open).eq(&strangers[200 - 64..]));
     assert!(net.carries_heartbeat());
 
@@ -345,7 +356,7 @@ fn a_host_that_is_not_at_the_configured_address_is_never_heard() {
             host.node
                 .endpoint
                 .peers()
-                .all(|it| it.last_received.is_none())
+                .all(|peer| peer.last_received.is_none())
         );
     }
 }

@@ -21,7 +21,7 @@ fn a_power_cut_at_any_sync_loses_no_file() {
         let holds = |folder: &str, name: &str| {
             durable
                 .get(&format!("{folder}{name}"))
-                .is_some_and(|it| it == name.as_bytes())
+                .is_some_and(|content| content == name.as_bytes())
         };
         for name in NAMES {
             assert!(

@@ -150,7 +150,7 @@ impl Dir for Memory {
                 folders[0] != folders[1] && folders.contains(&folder)
             };
             let count = disk.len();
-            disk.retain(|from, it| it != file || !has_left(from));
+            disk.retain(|from, inode| inode != file || !has_left(from));
             if disk.len() < count {
                 disk.insert(to.clone(), *file);
             }

@@ -37,15 +37,21 @@ impl CloneTime {
     }
 
     pub(crate) fn entries_applied(&mut self, now: Duration) {
-        if let Some(it) = &mut self.running {
-            it.longest_gap = it.longest_gap.max(now.saturating_sub(it.progressed));
-            it.progressed = now;
+        if let Some(running) = &mut self.running {
+            running.longest_gap = running
+                .longest_gap
+                .max(now.saturating_sub(running.progressed));
+            running.progressed = now;
         }
     }
 
     pub(super) fn end(&mut self, now: Duration) {
         self.entries_applied(now);
-        self.latest = (self.running.take().map(|it| (now, it.longest_gap))).or(self.latest);
+        self.latest = (self
+            .running
+            .take()
+            .map(|running| (now, running.longest_gap)))
+        .or(self.latest);
     }
 
     pub(super) fn cost(&self, now: Duration) -> Cost {

@@ -40,17 +40,19 @@ impl Divergence {
             .handshakes
             .get(&id)
             .filter(|(_, at)| Some(at) > self.confirmed.get(&id));
-        let stated =
-            handshake.and_then(|(it, _)| Some(it.process.as_ref()?.findings.divergence_status));
+        let stated = handshake.and_then(|(handshake, _)| {
+            Some(handshake.process.as_ref()?.findings.divergence_status)
+        });
         stated
-            .filter(|it| *it > found && !cx.peer(id).is_excluded())
+            .filter(|divergence| *divergence > found && !cx.peer(id).is_excluded())
             .unwrap_or(found)
     }
 
     /// Whether a member leads only if no other voter can. If all voters are damaged, another leader would be no better.
     pub(crate) fn should_not_lead(&self, cx: &Context, id: NodeId) -> bool {
-        let is_intact =
-            |it: Peer<'_>| !it.is_damaged() && !it.is_excluded() && !self.is_outvoted(cx, it.id);
+        let is_intact = |peer: Peer<'_>| {
+            !peer.is_damaged() && !peer.is_excluded() && !self.is_outvoted(cx, peer.id)
+        };
         self.is_outvoted(cx, id) || cx.peer(id).is_damaged() && cx.voters().any(is_intact)
     }
 
@@ -67,13 +69,15 @@ impl Divergence {
         }
         let is_wrong = |voter: Peer<'_>| voter.is_damaged() || is_minority(voter.id);
         // Without a leader nobody serves, and a command that was accepted then would get its result from this state later.
-        let can_serve = |it: Peer<'_>| match cx.known_leader() {
-            Some(leader) if leader == cx.id => it.can_serve(),
-            Some(leader) => leader == it.id || it.recent_handshake().is_some() && !it.is_stopping(),
+        let can_serve = |peer: Peer<'_>| match cx.known_leader() {
+            Some(leader) if leader == cx.id => peer.can_serve(),
+            Some(leader) => {
+                leader == peer.id || peer.recent_handshake().is_some() && !peer.is_stopping()
+            }
             None => true,
         };
         cx.peer(cx.id).is_damaged()
-            && (cx.voters()).any(|it| !is_wrong(it) && !it.is_excluded() && can_serve(it))
+            && (cx.voters()).any(|peer| !is_wrong(peer) && !peer.is_excluded() && can_serve(peer))
     }
 
     /// Whether a member is of the minority. If no voter may still have the majority's state, there is nothing to protect.

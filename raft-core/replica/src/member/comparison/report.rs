@@ -66,11 +66,11 @@ fn log(
 impl Report {
     /// Whether no result for a later entry is known. Each leader begins with an entry, so its comparisons follow those of earlier leaders.
     pub(super) fn precedes(&self, comparison: &Comparison) -> bool {
-        (self.latest.as_ref()).is_none_or(|it| it.1.index <= comparison.index)
+        (self.latest.as_ref()).is_none_or(|latest| latest.1.index <= comparison.index)
     }
 
     pub(super) fn compared(&mut self, cx: &mut Context, round: u64, comparison: &Comparison) {
-        if self.latest.as_ref().is_some_and(|it| it.0 == round) {
+        if self.latest.as_ref().is_some_and(|latest| latest.0 == round) {
             return;
         }
         self.latest = Some((round, comparison.clone()));
@@ -93,7 +93,7 @@ impl Report {
         }
         let is_compared = |id: &NodeId| {
             let mut members = comparison.members.iter();
-            members.any(|it| it.id == *id && it.fingerprint.is_some())
+            members.any(|member| member.id == *id && member.fingerprint.is_some())
         };
         let minority = if !confirmed.is_empty() {
             differing.clone()
@@ -164,6 +164,6 @@ impl Report {
             .filter(|id| self.divergence.of(cx, *id) != DivergenceStatus::Clear)
             .collect();
         status.differing.sort_unstable();
-        status.comparison = self.latest.as_ref().map(|it| it.1.clone());
+        status.comparison = self.latest.as_ref().map(|latest| latest.1.clone());
     }
 }

@@ -87,8 +87,11 @@ impl History {
             commit: LogIndex(0),
         };
         let known = history.snapshots()?.into_iter().chain(recorded);
-        let known = known.filter(|it| history.contains(*it));
-        history.commit = known.map(|it| it.index).max().unwrap_or_default();
+        let known = known.filter(|position| history.contains(*position));
+        history.commit = known
+            .map(|position| position.index)
+            .max()
+            .unwrap_or_default();
         Ok(history)
     }
 
@@ -138,7 +141,11 @@ impl History {
                 index,
                 term,
                 time: stamp.time,
-                commands: request.commands.into_iter().map(|it| it.1).collect(),
+                commands: request
+                    .commands
+                    .into_iter()
+                    .map(|numbered| numbered.1)
+                    .collect(),
                 is_confirmed: index <= commit,
             })
         };
@@ -146,7 +153,7 @@ impl History {
             Ok((position, request)) => Some(decode(position, request?).map_err(ReplayError::Apply)),
             Err(error) => Some(Err(error)),
         })
-        .filter(|entry| !entry.as_ref().is_ok_and(|it| it.commands.is_empty()))
+        .filter(|entry| !entry.as_ref().is_ok_and(|entry| entry.commands.is_empty()))
     }
 }
 

@@ -66,7 +66,7 @@ impl Reader {
             self.next = following(index);
             (
                 LogPosition { term, index },
-                command.filter(|it| !is_addresses(it)),
+                command.filter(|command| !is_addresses(command)),
             )
         }))
     }

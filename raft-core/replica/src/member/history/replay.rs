@@ -84,7 +84,10 @@ impl History {
         index: Option<LogIndex>,
     ) -> Result<(), ReplayError> {
         let (first, last) = (following(earliest.index), following(self.last().index));
-        match (index.filter(|it| !(first..=last).contains(it)), &*self.log) {
+        match (
+            index.filter(|index| !(first..=last).contains(index)),
+            &*self.log,
+        ) {
             (None, _) => Ok(()),
             (Some(index), Log::Intact(..)) => Err(ReplayError::OutOfRange { index, first, last }),
             (Some(_), Log::Damaged { cause, .. }) => Err(ReplayError::Damaged {
@@ -108,7 +111,7 @@ impl History {
     }
 
     fn disk(&self) -> Result<Option<u64>, ReplayError> {
-        Ok(DiskRecord::read(&*self.dir)?.map(|it| it.disk.0))
+        Ok(DiskRecord::read(&*self.dir)?.map(|record| record.disk.0))
     }
 
     /// Begins from what a state machine on disk holds. The disk id tells it from that of another cluster with the same last entry.
@@ -136,17 +139,21 @@ impl History {
     fn origins(&self) -> Result<Vec<Origin>, ReplayError> {
         let (files, mut positions) = (Snapshots(Arc::clone(&self.dir)), self.snapshots()?);
         // Loading a damaged one reports its damage.
-        let is_empty = |it| {
-            (files.header(it)).is_ok_and(|it| it.is_placeholder() || it.kind == Kind::Checkpoint)
+        let is_empty = |position| {
+            (files.header(position)).is_ok_and(|snapshot| {
+                snapshot.is_placeholder() || snapshot.kind == Kind::Checkpoint
+            })
         };
         // 0.1.0 did not store the initial state, so the given one stands in for it, as it does at a start. A later directory
         // without it belongs to a database.
         let has_initial = positions.is_empty() && matches!(self.disk(), Ok(None))
             || self.dir.open(founding::NAME).is_ok();
-        positions.retain(|it| !is_empty(*it));
+        positions.retain(|position| !is_empty(*position));
         let origins = positions.into_iter().map(Origin::Snapshot);
         let origins = origins.chain(has_initial.then_some(Origin::Initial));
-        Ok(origins.filter(|it| self.contains(it.position())).collect())
+        Ok(origins
+            .filter(|origin| self.contains(origin.position()))
+            .collect())
     }
 
     /// Loads the newest readable state before `index`, or the oldest one.
@@ -164,7 +171,7 @@ impl History {
         let earliest = origins.last().ok_or(ReplayError::NoSnapshot)?;
         self.check_range(earliest.position(), index)?;
         match index {
-            Some(index) => origins.retain(|it| it.position().index < index),
+            Some(index) => origins.retain(|origin| origin.position().index < index),
             None => origins.reverse(),
         }
         let mut failure = None;
@@ -245,7 +252,7 @@ impl<S: Storage> Replay<S> {
         let (position, request) = self.reader.next()?.ok_or(ReplayError::End)?;
         // This also covers a panic outside of `apply`, which the caller may catch.
         self.has_failed = true;
-        let outcomes = request.map(|it| self.replica.apply(position, &it));
+        let outcomes = request.map(|request| self.replica.apply(position, &request));
         let outcomes = outcomes.transpose().map_err(ReplayError::Apply)?;
         (self.position, self.has_failed) = (position, false);
         Ok(outcomes.unwrap_or_default())
@@ -276,10 +283,10 @@ impl<S: Storage> Replay<S> {
         self.replica.check_saved()?;
         let progress = self.replica.agreed();
         let has_run = |session, number| {
-            (progress.sessions.get(&session)).is_some_and(|it| {
-                number < it.answered
-                    || it.answers.get(number).is_some()
-                    || it.has_lost_result(number)
+            (progress.sessions.get(&session)).is_some_and(|session| {
+                number < session.answered
+                    || session.answers.get(number).is_some()
+                    || session.has_lost_result(number)
             })
         };
         let applied = self.last_state_index().unwrap_or_default();

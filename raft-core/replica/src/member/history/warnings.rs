@@ -76,10 +76,10 @@ pub(super) fn warnings(
     has_run: &dyn Fn(SessionId, u64) -> bool,
 ) -> Result<Vec<ReplayWarning>, ReplayError> {
     let (files, mut later) = (Snapshots(history.dir.clone()), history.snapshots()?);
-    later.retain(|it| it.index > through && files.header(*it).is_ok());
+    later.retain(|position| position.index > through && files.header(*position).is_ok());
     let snapshot = later
         .first()
-        .map(|it| ReplayWarning::LaterEntryApplied(it.index));
+        .map(|position| ReplayWarning::LaterEntryApplied(position.index));
     let unconfirmed = ReplayWarning::Unconfirmed(following(history.commit));
     let all = [
         snapshot.or_else(|| sign_in_later_requests(history, through, applied, has_run)),
@@ -105,7 +105,7 @@ fn sign_in_later_requests(
     let mut first_omitted = None;
     for index in (following(through).0..).map(LogIndex) {
         let request = match reader.next() {
-            Ok(Some((_, request))) => request.and_then(|it| read_untyped(&it)),
+            Ok(Some((_, request))) => request.and_then(|request| read_untyped(&request)),
             Ok(None) => break,
             Err(_) => return Some(ReplayWarning::Damaged(index)),
         };
@@ -123,10 +123,10 @@ fn sign_in_later_requests(
         }
         finished = finished.or(omitted
             .get(&session)
-            .filter(|it| it.0 < answered)
-            .map(|it| it.1));
-        let numbers = commands.iter().map(|it| it.0);
-        if let Some(number) = numbers.filter(|it| !has_run(session, *it)).min() {
+            .filter(|omission| omission.0 < answered)
+            .map(|omission| omission.1));
+        let numbers = commands.iter().map(|numbered| numbered.0);
+        if let Some(number) = numbers.filter(|number| !has_run(session, *number)).min() {
             let lowest = omitted.entry(session).or_insert((number, index));
             *lowest = (number, index).min(*lowest);
             first_omitted.get_or_insert(index);

@@ -82,11 +82,14 @@ impl Announcer {
         let mut is_urgent = awaits_vote;
         for peer in book.peers() {
             let is_fenced = cx.gate.is_fenced(peer.id) && !peer.is_former;
-            let theirs = cx.handshakes.get(&peer.id).map(|(it, _)| &it.disk_identity);
+            let theirs = cx
+                .handshakes
+                .get(&peer.id)
+                .map(|(handshake, _)| &handshake.disk_identity);
             let is_unchecked = local.disk_identity.is_admitted() && !cx.gate.is_checked(peer.id);
             let disagrees = !peer.is_former
                 && (is_unchecked
-                    || theirs.is_none_or(|it| it.effective_cluster_id() != cluster_id));
+                    || theirs.is_none_or(|identity| identity.effective_cluster_id() != cluster_id));
             is_urgent |= is_fenced || disagrees && is_new_identity;
             let wants_response = requests && (awaits_vote || is_fenced || disagrees)
                 || self.awaited_peers.contains(&peer.id);
@@ -126,14 +129,14 @@ fn is_overtaken(cx: &Context, from: NodeId, handshake: &Handshake) -> bool {
 
 fn handshake_for(cx: &Context, local: &LocalNode<'_>, book: &AddressBook, to: NodeId) -> Handshake {
     let theirs = cx.handshakes.get(&to).map(|(handshake, _)| handshake);
-    let asks_to_join = theirs.is_some_and(|it| it.asks_to_join);
+    let asks_to_join = theirs.is_some_and(|handshake| handshake.asks_to_join);
     let address = |id| book.of_peer(id).filter(|_| asks_to_join).cloned();
     Handshake {
         disk_identity: local.disk_identity.clone(),
         configured_ids: configured_ids(&cx.settings),
         asks_to_join: false,
         wants_response: false,
-        echo: theirs.map_or(DiskId::NONE, |it| it.disk_identity.disk_id()),
+        echo: theirs.map_or(DiskId::NONE, |handshake| handshake.disk_identity.disk_id()),
         leader: cx.known_leader().map(|id| (id, address(id))),
         incarnation: book.committed_incarnation(cx, to),
         fenced: cx.gate.fenced(to),

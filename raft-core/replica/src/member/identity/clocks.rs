@@ -26,7 +26,10 @@ enum Skew {
 
 impl Clocks {
     pub(crate) fn reported(&self) -> Vec<u64> {
-        let reported = self.skewed.iter().filter(|(_, it)| **it == Skew::Reported);
+        let reported = self
+            .skewed
+            .iter()
+            .filter(|(_, skew)| **skew == Skew::Reported);
         reported.map(|(id, _)| id.0).collect()
     }
 

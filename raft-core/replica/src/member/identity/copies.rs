@@ -27,8 +27,13 @@ impl Admission {
     /// return, as after a failed mount.
     pub(super) fn awaited_voter(&self, cx: &Context) -> Option<NodeId> {
         let is_heard = |id: &NodeId| {
-            let theirs = cx.handshakes.get(id).map(|(it, _)| &it.disk_identity);
-            theirs.is_some_and(|it| it.is_admitted() && may_belong_to(it, &self.disk_identity))
+            let theirs = cx
+                .handshakes
+                .get(id)
+                .map(|(handshake, _)| &handshake.disk_identity);
+            theirs.is_some_and(|identity| {
+                identity.is_admitted() && may_belong_to(identity, &self.disk_identity)
+            })
         };
         let mut voters = cx.state().membership().voters();
         voters.find(|id| *id != cx.id && !is_heard(id))

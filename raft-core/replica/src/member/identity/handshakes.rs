@@ -72,7 +72,10 @@ impl Admission {
         let must_stop = !is_foreign
             && self.would_be_overwritten(cx, from, &handshake)
             && self.trusts(cx, book, from, theirs);
-        let unix_millis = handshake.process.as_ref().and_then(|it| it.unix_millis);
+        let unix_millis = handshake
+            .process
+            .as_ref()
+            .and_then(|process| process.unix_millis);
         self.announcer.received(cx, from, handshake);
         self.listen_for_clusters(cx);
         self.clocks.compare(cx, from, unix_millis);
@@ -81,7 +84,8 @@ impl Admission {
             self.pending = Pending::Stop(error);
             return None;
         }
-        let decision = decision.filter(|it| !it.joins(cx.id) || self.may_join(cx, from))?;
+        let decision =
+            decision.filter(|decision| !decision.joins(cx.id) || self.may_join(cx, from))?;
         self.wake();
         self.carry_out(cx, state_writer, book, decision)
     }
@@ -110,7 +114,7 @@ impl Admission {
             || new
                 .process
                 .as_ref()
-                .is_none_or(|it| it.is_stopping || !it.successors.is_empty());
+                .is_none_or(|process| process.is_stopping || !process.successors.is_empty());
         [from, cx.id].iter().any(|id| book.is_read_replica(cx, *id))
             && !has_news
             && !cx.is_joining()
@@ -151,7 +155,10 @@ impl Admission {
         let request = |handshake: &Handshake| RejoinRequest {
             disk: handshake.disk_identity.disk_id(),
             heals: handshake.configured_ids.is_some() && !handshake.disk_identity.is_admitted(),
-            capacity: handshake.history.as_ref().map_or(0, |it| it.capacity),
+            capacity: handshake
+                .history
+                .as_ref()
+                .map_or(0, |history| history.capacity),
         };
         cx.handshakes
             .iter()

@@ -29,7 +29,13 @@ pub(super) fn find_difference(
         )),
     };
     let states: Vec<_> = listed.iter().copied().filter_map(announced).collect();
-    let others = |state: InitialState| states.iter().filter(move |(_, it)| it.differs_from(state));
-    let (odd, state) = states.iter().max_by_key(|(_, it)| others(*it).count())?;
+    let others = |state: InitialState| {
+        states
+            .iter()
+            .filter(move |(_, initial)| initial.differs_from(state))
+    };
+    let (odd, state) = states
+        .iter()
+        .max_by_key(|(_, initial)| others(*initial).count())?;
     Some((*odd, others(*state).next()?.0))
 }

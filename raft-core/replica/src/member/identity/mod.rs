@@ -237,7 +237,9 @@ impl Admission {
     pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
         self.rollback.check()?;
         ensure(
-            cx.handshakes.values().all(|(it, _)| !it.is_outdated()),
+            cx.handshakes
+                .values()
+                .all(|(handshake, _)| !handshake.is_outdated()),
             "no decision rests on the handshake of an outdated release",
         )?;
         self.check_trust(cx)?;
@@ -253,13 +255,16 @@ impl Admission {
             "an admitted member keeps its files",
         )?;
         let is_first_to_bootstrap = matches!(self.pending, Pending::Reset(_))
-            && !(cx.handshakes.values()).any(|(it, _)| it.disk_identity.is_admitted());
+            && !(cx.handshakes.values())
+                .any(|(handshake, _)| handshake.disk_identity.is_admitted());
         ensure(
             !is_first_to_bootstrap || self.initial_difference(cx).is_none(),
             "nodes with different initial states do not bootstrap",
         )?;
-        let overwrites = |it: &DiskIdentity| {
-            it.cluster_id.is_some() && !it.is_initial_disk(cx.id) && !self.origin.allows(cx.id, it)
+        let overwrites = |identity: &DiskIdentity| {
+            identity.cluster_id.is_some()
+                && !identity.is_initial_disk(cx.id)
+                && !self.origin.allows(cx.id, identity)
         };
         ensure(
             !matches!(&self.pending, Pending::Reset(reset) if overwrites(&reset.disk_identity)),

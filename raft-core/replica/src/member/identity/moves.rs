@@ -40,7 +40,7 @@ impl Moves {
             is_admitted || self.0.is_empty(),
             "a disk that is not admitted allows no detour",
         )?;
-        ensure(self.0.values().all(|it| !matches!(it, Restart::Succeeded { until, .. } if *until > cx.now + times::DETOUR_TIME)), "no peer can prolong a detour")
+        ensure(self.0.values().all(|restart| !matches!(restart, Restart::Succeeded { until, .. } if *until > cx.now + times::DETOUR_TIME)), "no peer can prolong a detour")
     }
 
     /// The peers that may use a detour.
@@ -71,7 +71,10 @@ impl Moves {
 
     /// Whether this handshake comes from the one process that may use a detour.
     pub(crate) fn is_successor(&self, from: NodeId, handshake: &Handshake) -> bool {
-        let predecessor = handshake.process.as_ref().and_then(|it| it.predecessor);
+        let predecessor = handshake
+            .process
+            .as_ref()
+            .and_then(|process| process.predecessor);
         handshake.disk_identity.is_admitted()
             && self.0.get(&from).is_some_and(|restart| match *restart {
                 Restart::Stopped { process, .. } => predecessor == Some(process),
@@ -81,7 +84,10 @@ impl Moves {
 
     /// Whether this is a further copy of the handshake that announced a stop.
     fn repeats_stop(&self, from: NodeId, handshake: &Handshake) -> bool {
-        let is_stopping = handshake.process.as_ref().is_some_and(|it| it.is_stopping);
+        let is_stopping = handshake
+            .process
+            .as_ref()
+            .is_some_and(|process| process.is_stopping);
         matches!(self.0.get(&from), Some(Restart::Stopped { process, .. })
             if is_stopping && handshake.process_id() == Some(*process))
     }
@@ -117,7 +123,7 @@ impl Moves {
         for named in sender
             .successors
             .iter()
-            .filter(|it| it.remaining_seconds > 0)
+            .filter(|successor| successor.remaining_seconds > 0)
         {
             let remaining = Duration::from_secs(named.remaining_seconds.into());
             let (process, until) = (named.process, now + remaining.min(times::DETOUR_TIME));

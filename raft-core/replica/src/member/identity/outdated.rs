@@ -51,7 +51,7 @@ impl OutdatedPeers {
         packet: &Packet,
     ) -> Option<&'static str> {
         let lacks_header = matches!(packet, Packet::Message(_)) || !cx.gate.uses_headers(from);
-        let is_refused = self.0.get(&from).is_some_and(|it| it.is_refused);
+        let is_refused = self.0.get(&from).is_some_and(|suspect| suspect.is_refused);
         let patience = times::RECENT_HANDSHAKE_TIMEOUTS * cx.election_timeout();
         (is_refused || lacks_header && !cx.has_handshake_of(from))
             .then(|| self.heard(cx, from, patience))
@@ -59,7 +59,8 @@ impl OutdatedPeers {
 
     /// Refuses a peer once it has been heard for this long without a current handshake.
     fn heard(&mut self, cx: &Context, from: NodeId, patience: Duration) -> &'static str {
-        self.0.retain(|_, it| is_remembered(cx, it.last_heard));
+        self.0
+            .retain(|_, suspect| is_remembered(cx, suspect.last_heard));
         let suspect = self.0.get_or_insert_with(from, || Suspect {
             first_heard: cx.now,
             last_heard: cx.now,
@@ -80,7 +81,8 @@ impl OutdatedPeers {
 
     /// A refused peer that was heard lately.
     pub(super) fn find(&self, cx: &Context) -> Option<NodeId> {
-        let is_current = |it: &Suspect| it.is_refused && is_remembered(cx, it.last_heard);
-        (self.0.iter()).find_map(|(id, it)| is_current(it).then_some(*id))
+        let is_current =
+            |suspect: &Suspect| suspect.is_refused && is_remembered(cx, suspect.last_heard);
+        (self.0.iter()).find_map(|(id, suspect)| is_current(suspect).then_some(*id))
     }
 }

@@ -72,9 +72,9 @@ impl StateOrigin {
             return;
         };
         // A node id that is vacant after a recovery may still name a disk of the former cluster.
-        let is_recorded = handshake.incarnation.is_some_and(|it| {
-            let is_current = it.leaving.is_none() || theirs.former_cluster_ids.is_empty();
-            it.disk == disk && disk != DiskId::NONE && is_current
+        let is_recorded = handshake.incarnation.is_some_and(|incarnation| {
+            let is_current = incarnation.leaving.is_none() || theirs.former_cluster_ids.is_empty();
+            incarnation.disk == disk && disk != DiskId::NONE && is_current
         });
         if theirs.is_admitted() && (is_recorded || self.allows(id, theirs)) {
             *self = StateOrigin::Cluster(cluster_id);

@@ -57,7 +57,7 @@ pub(super) enum Decision {
 impl Decision {
     /// Whether this makes the node a member of a running cluster, as opposed to an initial member of a new one.
     pub(super) fn joins(&self, id: NodeId) -> bool {
-        matches!(self, Decision::CreateLog(it) if !it.is_initial_disk(id))
+        matches!(self, Decision::CreateLog(record) if !record.is_initial_disk(id))
     }
 }
 
@@ -137,14 +137,16 @@ impl LocalNode<'_> {
         committed: Option<&Incarnations>,
     ) -> Option<Decision> {
         let own = self.disk_identity;
-        if latest.is_some_and(|it| is_foreign_log(it, own)) {
+        if latest.is_some_and(|incarnations| is_foreign_log(incarnations, own)) {
             return Some(Decision::GiveUpDisk(Unfit::ForeignLog));
         }
         if own.cluster_id.is_some() || self.log == LocalLog::Missing {
             return None;
         }
         let mut next = own.clone();
-        match committed.filter(|it| it.bootstrap.disk(self.id) == Some(own.disk_id())) {
+        match committed
+            .filter(|incarnations| incarnations.bootstrap.disk(self.id) == Some(own.disk_id()))
+        {
             Some(committed) => {
                 next.cluster_id = Some(committed.cluster_id);
                 next.bootstrap = committed.bootstrap.clone();
@@ -180,12 +182,14 @@ impl LocalNode<'_> {
             });
         }
         let has_sent = |id: &NodeId| {
-            let theirs = handshakes.get(id).map(|(it, _)| &it.disk_identity);
+            let theirs = handshakes
+                .get(id)
+                .map(|(handshake, _)| &handshake.disk_identity);
             *id == self.id
-                || theirs.is_some_and(|it| {
-                    it.status == DiskStatus::Empty
-                        && it.bootstrap == bootstrap
-                        && it.is_initial_disk(*id)
+                || theirs.is_some_and(|identity| {
+                    identity.status == DiskStatus::Empty
+                        && identity.bootstrap == bootstrap
+                        && identity.is_initial_disk(*id)
                 })
         };
         configured.iter().all(has_sent).then(|| {
@@ -237,9 +241,9 @@ impl LocalNode<'_> {
 
     /// This disk's identity in the sender's cluster, if that has committed an incarnation for this disk.
     fn as_admitted_disk(&self, handshake: &Handshake) -> Option<DiskIdentity> {
-        let incarnation = handshake
-            .incarnation
-            .filter(|it| it.admits(self.disk_identity.disk_id()) && it.leaving.is_none())?;
+        let incarnation = handshake.incarnation.filter(|incarnation| {
+            incarnation.admits(self.disk_identity.disk_id()) && incarnation.leaving.is_none()
+        })?;
         // A log from before this incarnation would make this node take itself for the previous disk.
         (self.log == LocalLog::Missing || incarnation.number == 0).then(|| {
             self.adopt(
@@ -268,7 +272,9 @@ impl LocalNode<'_> {
     /// Notices that the cluster has ended this member's incarnation. A sender that knows only earlier incarnations lags, and is ignored.
     fn on_incarnation(&self, handshake: &Handshake) -> Option<Decision> {
         let own = self.disk_identity.incarnation;
-        let committed = handshake.incarnation.filter(|it| it.number >= own)?;
+        let committed = handshake
+            .incarnation
+            .filter(|incarnation| incarnation.number >= own)?;
         match committed.leaving {
             Some(Leaving::Removed) => Some(Decision::Removed),
             None if committed.number == own => None,
@@ -291,13 +297,15 @@ impl LocalNode<'_> {
             return Some(Decision::Save(disk_identity));
         }
         let has_other_disk = match handshake.incarnation {
-            Some(it) => it.leaving.is_none() && !it.is_unassigned(),
+            Some(incarnation) => incarnation.leaving.is_none() && !incarnation.is_unassigned(),
             None => theirs
                 .bootstrap
                 .disk(self.id)
                 .is_some_and(|disk| disk != own.disk_id()),
         };
-        let leaving = handshake.incarnation.and_then(|it| it.leaving);
+        let leaving = handshake
+            .incarnation
+            .and_then(|incarnation| incarnation.leaving);
         let is_from_leader = handshake.leader.as_ref().is_some_and(|(id, _)| *id == from);
         let wiped = Decision::GiveUpDisk(Unfit::Wiped);
         match self.log {
@@ -328,7 +336,8 @@ impl LocalNode<'_> {
 fn is_foreign_log(logged: &Incarnations, own: &DiskIdentity) -> bool {
     let contradicts = |id: NodeId, disk: DiskId| {
         let stored = own.bootstrap.disk(id);
-        disk != DiskId::NONE && stored.is_some_and(|it| it != DiskId::NONE && it != disk)
+        disk != DiskId::NONE
+            && stored.is_some_and(|stored| stored != DiskId::NONE && stored != disk)
     };
     own.cluster_id.is_some_and(|id| id != logged.cluster_id)
         && !own.former_cluster_ids.contains(&logged.cluster_id)

@@ -24,12 +24,13 @@ pub(super) fn is_at_member_address(cx: &Context, book: &AddressBook, from: NodeI
     // While an addition is not committed, a handshake from the address of a caller may still be waiting in the inbox.
     let committed = state.members_at(state.commit());
     // A node that is being added is a stranger until it has been admitted. It may still have the directory of a rehearsal.
-    let is_admitted = !(book.incarnation(cx, from)).is_some_and(|it| it.is_unassigned());
+    let is_admitted =
+        !(book.incarnation(cx, from)).is_some_and(|incarnation| incarnation.is_unassigned());
     let has_address = cx.settings.peers.contains_key(&from) || book.stored(from).is_some();
     has_address
         && is_admitted
         && cx.votes(from).is_some()
-        && committed.is_some_and(|it| it.slot_of(from).is_some())
+        && committed.is_some_and(|membership| membership.slot_of(from).is_some())
 }
 
 /// Whether a self-healing node that belongs to no cluster may join that of `theirs`.
@@ -43,10 +44,11 @@ pub(super) fn may_join(cx: &Context, own: &DiskIdentity, theirs: &DiskIdentity) 
         return true;
     };
     let is_empty = |id: &NodeId| {
-        *id == cx.id || recently_heard(cx, *id).is_some_and(|it| it.status == DiskStatus::Empty)
+        *id == cx.id
+            || recently_heard(cx, *id).is_some_and(|identity| identity.status == DiskStatus::Empty)
     };
-    let has_listed_member =
-        listed_members(cx).any(|(_, it)| it.disk_identity.cluster_id == theirs.cluster_id);
+    let has_listed_member = listed_members(cx)
+        .any(|(_, handshake)| handshake.disk_identity.cluster_id == theirs.cluster_id);
     rival(cx, theirs).is_none() && (has_listed_member || voters.iter().all(is_empty))
 }
 
@@ -54,11 +56,14 @@ pub(super) fn may_join(cx: &Context, own: &DiskIdentity, theirs: &DiskIdentity) 
 /// count: it knows no members, so the survivor cannot stop it, and it would keep the empty nodes out for ever.
 pub(super) fn rival(cx: &Context, theirs: &DiskIdentity) -> Option<NodeId> {
     let is_former = |id| Some(id) != theirs.cluster_id && theirs.former_cluster_ids.contains(&id);
-    let is_rival = |it: &Handshake| {
-        let has_data = it.history.as_ref().is_none_or(|it| it.commit > LogIndex(0));
-        has_data && it.disk_identity.cluster_id.is_some_and(is_former)
+    let is_rival = |handshake: &Handshake| {
+        let has_data = handshake
+            .history
+            .as_ref()
+            .is_none_or(|history| history.commit > LogIndex(0));
+        has_data && handshake.disk_identity.cluster_id.is_some_and(is_former)
     };
-    listed_members(cx).find_map(|(id, it)| is_rival(it).then_some(id))
+    listed_members(cx).find_map(|(id, handshake)| is_rival(handshake).then_some(id))
 }
 
 /// Whether the address that `from` gives for its `leader` replaces the one that this node has from a hint.
@@ -66,7 +71,8 @@ pub(super) fn rival(cx: &Context, theirs: &DiskIdentity) -> Option<NodeId> {
 /// A rehearsal has the node id of a real member. If it calls first, and that member leads, an empty node would never reach its own cluster.
 pub(super) fn overrules(cx: &Context, from: NodeId, theirs: &DiskIdentity, leader: NodeId) -> bool {
     let is_listed = |id| cx.settings.peers.contains_key(&id);
-    let responds = recently_heard(cx, leader).is_some_and(|it| it.cluster_id == theirs.cluster_id);
+    let responds =
+        recently_heard(cx, leader).is_some_and(|identity| identity.cluster_id == theirs.cluster_id);
     is_listed(from) && !is_listed(leader) && !responds
 }
 
@@ -74,7 +80,7 @@ pub(super) fn overrules(cx: &Context, from: NodeId, theirs: &DiskIdentity, leade
 fn listed_members(cx: &Context) -> impl Iterator<Item = (NodeId, &Handshake)> {
     let listed = cx.settings.peers.keys();
     let heard = listed.filter_map(|id| Some((*id, cx.peer(*id).recent_handshake()?)));
-    heard.filter(|(_, it)| it.disk_identity.is_admitted())
+    heard.filter(|(_, handshake)| handshake.disk_identity.is_admitted())
 }
 
 fn recently_heard(cx: &Context, id: NodeId) -> Option<&DiskIdentity> {

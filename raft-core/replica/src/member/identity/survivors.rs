@@ -32,7 +32,7 @@ fn has_data(handshake: &Handshake) -> bool {
         && handshake
             .history
             .as_ref()
-            .is_some_and(|it| it.commit == LogIndex(0));
+            .is_some_and(|history| history.commit == LogIndex(0));
     disk.status != DiskStatus::Empty && !is_new
 }
 
@@ -47,7 +47,10 @@ impl Survivors {
     /// A survivor, and the node that has heard it. The other listed nodes wait too, because they would be a majority without that one.
     pub(super) fn find(&self, cx: &Context, listed: &BTreeSet<NodeId>) -> Option<(NodeId, NodeId)> {
         let reported = |id| Some((cx.handshakes.get(&id)?.0.process.as_ref()?.survivor?, id));
-        let current = cx.handshakes.iter().find(|(_, (it, _))| has_data(it));
+        let current = cx
+            .handshakes
+            .iter()
+            .find(|(_, (handshake, _))| has_data(handshake));
         let own = self
             .heard
             .map(|heard| (current.map_or(heard, |(id, _)| *id), cx.id));

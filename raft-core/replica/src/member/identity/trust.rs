@@ -77,7 +77,10 @@ impl Admission {
             }
             // The survivor may be an old copy, because a real disaster can leave nothing else. Incarnations that have begun since the
             // recovery mean nothing here.
-            let survivor = theirs.bootstrap.disk(from).filter(|it| *it != DiskId::NONE);
+            let survivor = theirs
+                .bootstrap
+                .disk(from)
+                .filter(|disk| *disk != DiskId::NONE);
             incarnation = incarnation.filter(|_| survivor == Some(disk));
             disk = survivor.unwrap_or(disk);
         } else if cx.gate.is_fenced(from) {
@@ -87,10 +90,10 @@ impl Admission {
         let initial = initial.map(|disk| Incarnation::new(0, disk, Origin::Bootstrap));
         let recorded = book.incarnation(cx, from).or(initial);
         // This member may lag, and know nothing yet of the sender or of its incarnation.
-        let is_recorded = recorded.is_none_or(|it| {
-            it.disk == disk && it.leaving.is_none()
-                || incarnation > Some(it.number)
-                || incarnation == Some(it.number) && it.is_unassigned()
+        let is_recorded = recorded.is_none_or(|recorded| {
+            recorded.disk == disk && recorded.leaving.is_none()
+                || incarnation > Some(recorded.number)
+                || incarnation == Some(recorded.number) && recorded.is_unassigned()
         });
         is_recorded && cx.gate.is_newest(from, theirs.incarnation)
     }
@@ -98,19 +101,19 @@ impl Admission {
     /// The same for a claim in a packet that has passed the gate. A frame may arrive before its sender's handshake.
     pub(crate) fn trusts_sender(&self, cx: &Context, book: &AddressBook, from: NodeId) -> bool {
         let handshake = cx.handshakes.get(&from);
-        handshake.is_none_or(|(it, _)| self.trusts(cx, book, from, &it.disk_identity))
+        handshake.is_none_or(|(handshake, _)| self.trusts(cx, book, from, &handshake.disk_identity))
     }
 
     pub(super) fn check_trust(&self, cx: &Context) -> Result<(), Violation> {
-        let is_successor = |it: &DiskIdentity| {
-            it.cluster_id != self.disk_identity.cluster_id
-                && !it.former_cluster_ids.is_empty()
-                && !it.is_rehearsal()
+        let is_successor = |identity: &DiskIdentity| {
+            identity.cluster_id != self.disk_identity.cluster_id
+                && !identity.former_cluster_ids.is_empty()
+                && !identity.is_rehearsal()
         };
         let mut peers = cx.handshakes.values();
         ensure(
             !matches!(self.pending, Pending::Stop(StoreError::Retired(_)))
-                || peers.any(|(it, _)| is_successor(&it.disk_identity)),
+                || peers.any(|(handshake, _)| is_successor(&handshake.disk_identity)),
             "a member stops for a recovered cluster, but not for a rehearsal",
         )
     }

@@ -150,20 +150,24 @@ pub(super) fn reason(
             .map(|(id, _)| *id)
     };
     let mut peers = recent.clone();
-    if let Some(reason) = peers.find_map(|(id, (it, _))| distrust(cx, (own, origin), *id, it)) {
+    if let Some(reason) =
+        peers.find_map(|(id, (handshake, _))| distrust(cx, (own, origin), *id, handshake))
+    {
         return Some(reason);
     }
     // A follower may not have heard of every member, so the leader's reason comes first.
     let histories = recent
         .clone()
-        .filter_map(|(_, (it, _))| it.history.as_ref());
-    let best = histories.max_by_key(|it| (it.leads, it.rejection.is_some()));
-    let rejection = best.and_then(|it| it.rejection).map(Reason::CannotJoin);
+        .filter_map(|(_, (handshake, _))| handshake.history.as_ref());
+    let best = histories.max_by_key(|history| (history.leads, history.rejection.is_some()));
+    let rejection = best
+        .and_then(|history| history.rejection)
+        .map(Reason::CannotJoin);
     if own.is_admitted() {
         return is_catching_up(cx, own, book).then(|| rejection.unwrap_or(Reason::CatchingUp));
     }
     let is_replica = cx.settings.learners.contains(&cx.id);
-    if let Some(id) = find(&|it| it.leader.is_some()) {
+    if let Some(id) = find(&|handshake| handshake.leader.is_some()) {
         if cx.settings.start != Start::Auto {
             return Some(Reason::ClusterExists(id));
         }
@@ -171,14 +175,15 @@ pub(super) fn reason(
             return rejection;
         }
         let scales = matches!(scaling::part_of(&cx.settings, false), Scaling::Joins(_));
-        let knows_this_id = |it: &Handshake| {
-            it.incarnation
-                .is_some_and(|it| it.leaving != Some(Leaving::Removed))
+        let knows_this_id = |handshake: &Handshake| {
+            handshake
+                .incarnation
+                .is_some_and(|incarnation| incarnation.leaving != Some(Leaving::Removed))
         };
         return Some(
             match (
                 find(&knows_this_id),
-                find(&|it| it.disk_identity.cluster_id.is_some()),
+                find(&|handshake| handshake.disk_identity.cluster_id.is_some()),
             ) {
                 (_, Some(_)) if scales && best.is_some() => Reason::Joining,
                 (Some(_), _) => Reason::Rejoining,
@@ -202,7 +207,7 @@ pub(super) fn reason(
         return Some(Reason::Survivor(id, witness));
     }
     if own.status == DiskStatus::Lost
-        || find(&|it| it.disk_identity.status != DiskStatus::Empty).is_some()
+        || find(&|handshake| handshake.disk_identity.status != DiskStatus::Empty).is_some()
     {
         return Some(no_leader(cx));
     }
@@ -294,7 +299,7 @@ fn is_catching_up(cx: &Context, own: &DiskIdentity, book: &AddressBook) -> bool 
     let is_new = own.cluster_id.is_some() && cx.is_joining()
         || book
             .incarnation(cx, cx.id)
-            .is_some_and(|it| it.origin != Origin::Bootstrap);
+            .is_some_and(|incarnation| incarnation.origin != Origin::Bootstrap);
     // After a restart, a voter learns only from a leader that its promotion is committed.
     let is_leaderless_voter = cx.known_leader().is_none() && cx.votes(cx.id) == Some(true);
     let has_its_role = book.is_promoted(cx) || book.is_read_replica(cx, cx.id);
@@ -340,7 +345,8 @@ impl Warnings {
             .handshakes
             .values()
             .filter(|(_, at)| is_remembered(cx, *at));
-        let reported = || recent.find_map(|(it, _)| it.process.as_ref()?.foreign_peer);
+        let reported =
+            || recent.find_map(|(handshake, _)| handshake.process.as_ref()?.foreign_peer);
         self.foreign_peer(cx).or_else(reported)
     }
 

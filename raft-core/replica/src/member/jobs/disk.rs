@@ -68,7 +68,7 @@ fn files_to_close(
     removal: Option<Removal>,
     continues: bool,
 ) -> Vec<Box<dyn File>> {
-    if removal.is_none_or(|it| it.is_urgent) {
+    if removal.is_none_or(|removal| removal.is_urgent) {
         drop(log.files_mut().take_removed());
     }
     match continues {

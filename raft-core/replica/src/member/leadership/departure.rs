@@ -69,7 +69,7 @@ enum Outcome {
 
 /// Whether this leader and the voters that stay and pass the `test` are a majority.
 fn is_majority(cx: &Context, test: impl Fn(Peer<'_>) -> bool) -> bool {
-    let counts = |it: &Peer<'_>| it.id == cx.id || !it.is_leaving() && test(*it);
+    let counts = |peer: &Peer<'_>| peer.id == cx.id || !peer.is_leaving() && test(*peer);
     cx.voters().filter(counts).count() >= cx.state().membership().majority()
 }
 
@@ -80,7 +80,7 @@ impl QuorumCheck {
             term: cx.state().current_term(),
             round: cx.state().round().max(Round(1)),
             deadline: cx.now + cx.election_timeout(),
-            outcome: match previous.map(|it| it.outcome) {
+            outcome: match previous.map(|check| check.outcome) {
                 None | Some(Outcome::MajorityStays) => Outcome::Open,
                 Some(outcome) => outcome,
             },
@@ -88,9 +88,11 @@ impl QuorumCheck {
     }
 
     fn count(mut self, cx: &Context) -> QuorumCheck {
-        let may_respond = |it: Peer<'_>| it.responds() || it.recent_handshake().is_some();
+        let may_respond = |peer: Peer<'_>| peer.responds() || peer.recent_handshake().is_some();
         self.outcome = match self.outcome {
-            _ if is_majority(cx, |it| it.answered() >= Some(self.round)) => Outcome::MajorityStays,
+            _ if is_majority(cx, |peer| peer.answered() >= Some(self.round)) => {
+                Outcome::MajorityStays
+            }
             Outcome::Open if cx.now < self.deadline && is_majority(cx, may_respond) => {
                 Outcome::Open
             }
@@ -117,8 +119,10 @@ impl Departures {
             (Supervision::WillShutDown, Departure::None, _) => {
                 self.own = Departure::Planned { at: cx.now }
             }
-            (Supervision::WorkStopped, _, Some(it)) if it.outcome == Outcome::ProgramMustStop => {
-                it.outcome = Outcome::ProgramHasStopped
+            (Supervision::WorkStopped, _, Some(shutdown))
+                if shutdown.outcome == Outcome::ProgramMustStop =>
+            {
+                shutdown.outcome = Outcome::ProgramHasStopped
             }
             _ => {}
         }
@@ -138,14 +142,15 @@ impl Departures {
         if self.stop_time.is_some() && cx.leads() {
             let leaving = cx
                 .voters()
-                .filter(|it| it.is_leaving())
+                .filter(|peer| peer.is_leaving())
                 .map(Peer::bit)
                 .sum();
-            self.quorum_check = match previous.filter(|it| it.term == cx.state().current_term()) {
-                _ if leaving == 0 => None,
-                Some(it) if it.leaving == leaving => Some(it.count(cx)),
-                previous => Some(QuorumCheck::begin(cx, leaving, previous).count(cx)),
-            };
+            self.quorum_check =
+                match previous.filter(|check| check.term == cx.state().current_term()) {
+                    _ if leaving == 0 => None,
+                    Some(departure) if departure.leaving == leaving => Some(departure.count(cx)),
+                    previous => Some(QuorumCheck::begin(cx, leaving, previous).count(cx)),
+                };
         }
         self.stays_until(cx).filter(|due| *due <= cx.now)?;
         if let Departure::Leaving { next_request, .. } = &mut self.own {
@@ -188,7 +193,7 @@ impl Departures {
     }
 
     pub(crate) fn permit(&self, cx: &Context) -> Permit {
-        match self.quorum_check.map(|it| it.outcome) {
+        match self.quorum_check.map(|check| check.outcome) {
             _ if self.program_stops_at(cx).is_some_and(|at| at <= cx.now) => Permit::Stop,
             None | Some(Outcome::MajorityStays) => Permit::Start,
             Some(Outcome::Open) => Permit::Continue,
@@ -199,18 +204,18 @@ impl Departures {
     /// When the permit may change without an input.
     pub(crate) fn deadline(&self, cx: &Context) -> Option<Duration> {
         let times = [
-            self.quorum_check.map(|it| it.deadline),
+            self.quorum_check.map(|check| check.deadline),
             self.program_stops_at(cx),
         ];
         times.into_iter().flatten().filter(|at| cx.now < *at).min()
     }
 
     pub(crate) fn report(&self) -> DepartureReport {
-        let outcome = self.quorum_check.map(|it| it.outcome);
+        let outcome = self.quorum_check.map(|check| check.outcome);
         DepartureReport {
             is_leaving: matches!(self.own, Departure::Leaving { .. }),
             stop_time: self.stop_time,
-            leaving: self.quorum_check.map_or(0, |it| it.leaving),
+            leaving: self.quorum_check.map_or(0, |check| check.leaving),
             are_released: matches!(
                 outcome,
                 Some(Outcome::MajorityStays | Outcome::ProgramHasStopped)

@@ -123,7 +123,8 @@ impl LeadershipState {
     pub(crate) fn check(&self, cx: &Context, is_polled: bool) -> Result<(), Violation> {
         if is_polled {
             self.departures.check(cx)?;
-            let waits = |it: RequestedTransfer| self.tenure.is_some() && cx.now < it.deadline;
+            let waits =
+                |transfer: RequestedTransfer| self.tenure.is_some() && cx.now < transfer.deadline;
             ensure(
                 self.requested.is_none_or(waits),
                 "only a leader waits for its driver's work, and only until the deadline",
@@ -327,7 +328,8 @@ impl LeadershipState {
 
     /// Whether the driver has not stopped its work in time.
     pub(crate) fn is_overdue(&self, cx: &Context) -> bool {
-        self.requested.is_some_and(|it| it.deadline <= cx.now)
+        self.requested
+            .is_some_and(|transfer| transfer.deadline <= cx.now)
     }
 
     /// Whether this member leads, and has not begun to end that.
@@ -343,23 +345,23 @@ impl LeadershipState {
         if !self.is_settled(cx) {
             return Vec::new();
         }
-        let slowness = fitness.map(|it| {
+        let slowness = fitness.map(|fitness| {
             [
-                self.slow.watch_exports(cx, it),
-                self.slow.tick(cx, it),
-                self.slow.count_appliers(cx, it),
+                self.slow.watch_exports(cx, fitness),
+                self.slow.tick(cx, fitness),
+                self.slow.count_appliers(cx, fitness),
                 self.slow.compare_links(cx, &self.quorum_rtts),
             ]
         });
         if self.slow.is_healthy(cx) {
             self.attempts.forget_slowness();
         }
-        let differs = fitness.filter(|it| it.should_not_lead(cx, cx.id)).map(|_| {
-            match cx.peer(cx.id).is_damaged() {
+        let differs = fitness
+            .filter(|fitness| fitness.should_not_lead(cx, cx.id))
+            .map(|_| match cx.peer(cx.id).is_damaged() {
                 true => Reason::Damaged,
                 false => Reason::Differs,
-            }
-        });
+            });
         let is_preferred = self.preferred.has_candidate(cx)
             && !is_retrying(cx)
             && cx.node.lease().valid_at(cx.now).is_some();
@@ -383,7 +385,7 @@ impl LeadershipState {
         }
         self.quorum_rtts.watch_followers(cx);
         let own = self.quorum_rtts.report_of(cx, cx.id);
-        if own.is_some_and(|it| it.loses_lease) {
+        if own.is_some_and(|report| report.loses_lease) {
             cx.mark(Marker::LinksTooSlowForLease);
         }
         let allowance = slow_link::catch_up_time(cx, &self.quorum_rtts);
@@ -427,10 +429,10 @@ impl LeadershipState {
     }
 
     pub(crate) fn deadline(&self) -> Option<Duration> {
-        let requested = self.requested.map(|it| it.deadline);
+        let requested = self.requested.map(|transfer| transfer.deadline);
         requested
             .into_iter()
-            .chain(self.shutdown.map(|it| it.deadline))
+            .chain(self.shutdown.map(|shutdown| shutdown.deadline))
             .min()
     }
 }

@@ -37,8 +37,12 @@ impl Failure {
 
 /// The place of a voter among those that are preferred to this node.
 fn place(cx: &Context, id: NodeId) -> Option<usize> {
-    let mut before = cx.settings.take_back.iter().take_while(|it| **it != cx.id);
-    before.position(|it| *it == id)
+    let mut before = cx
+        .settings
+        .take_back
+        .iter()
+        .take_while(|other| **other != cx.id);
+    before.position(|other| *other == id)
 }
 
 impl PreferredLeaders {
@@ -73,12 +77,16 @@ impl PreferredLeaders {
     /// Whether `time` falls into the wait after a voter's brief leadership.
     pub(super) fn is_delayed(&self, id: NodeId, time: Duration) -> bool {
         let failure = self.failures.get(&id);
-        failure.is_some_and(|it| it.at < time && time < it.at + it.wait())
+        failure.is_some_and(|failure| failure.at < time && time < failure.at + failure.wait())
     }
 
     /// Whether a preferred voter is responding, and so may soon be the successor.
     pub(super) fn has_candidate(&self, cx: &Context) -> bool {
-        let mut preferred = cx.settings.take_back.iter().take_while(|it| **it != cx.id);
+        let mut preferred = cx
+            .settings
+            .take_back
+            .iter()
+            .take_while(|other| **other != cx.id);
         preferred.any(|id| cx.peer(*id).willing_since().is_some())
     }
 

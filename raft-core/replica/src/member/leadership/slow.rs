@@ -148,8 +148,9 @@ fn applies(cx: &Context, fitness: &impl Fitness, voter: Peer<'_>) -> bool {
 
 /// Whether a majority of the voters would apply the commits if this follower led.
 pub(super) fn reaches_majority(cx: &Context, fitness: &impl Fitness, follower: Peer<'_>) -> bool {
-    let would_apply =
-        |it: &Peer<'_>| applies(cx, fitness, *it) || it.id != cx.id && follower.bridges_to(*it);
+    let would_apply = |peer: &Peer<'_>| {
+        applies(cx, fitness, *peer) || peer.id != cx.id && follower.bridges_to(*peer)
+    };
     cx.voters().filter(would_apply).count() >= cx.state().membership().majority()
 }
 
@@ -166,11 +167,15 @@ impl SlowLeader {
     pub(super) fn synced(&mut self, cx: &Context, took: Duration) -> Option<Reason> {
         self.is_latest_sync_slow = took > times::SLOW_SYNC_MARGIN && is_slow_sync(cx, took);
         if !self.is_latest_sync_slow {
-            self.streak = self.streak.and_then(|it| it.after_fast_sync(cx.now));
+            self.streak = self
+                .streak
+                .and_then(|streak| streak.after_fast_sync(cx.now));
             return None;
         }
         let gap = times::SAMPLE_TIMEOUTS * cx.election_timeout();
-        let earlier = self.streak.filter(|it| cx.since(it.latest_slow) <= gap);
+        let earlier = self
+            .streak
+            .filter(|streak| cx.since(streak.latest_slow) <= gap);
         let streak = earlier
             .unwrap_or(Streak::new(cx.now.saturating_sub(took)))
             .after_slow_sync(cx.now, took);
@@ -198,7 +203,7 @@ impl SlowLeader {
         cx: &Context,
         fitness: &impl Fitness,
     ) -> Option<Reason> {
-        let appliers = cx.voters().filter(|it| applies(cx, fitness, *it));
+        let appliers = cx.voters().filter(|peer| applies(cx, fitness, *peer));
         if appliers.count() >= cx.state().membership().majority() {
             self.minority_since = None;
             return None;

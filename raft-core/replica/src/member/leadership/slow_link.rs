@@ -22,7 +22,7 @@ const TOLERANCE_DIVISOR: u32 = 8;
 /// Whether this leader's links are slow enough that another voter might be better. Only then is a survey worth its traffic.
 pub(super) fn is_distant(cx: &Context, quorum_rtts: &QuorumRtts) -> bool {
     let own = quorum_rtts.report_of(cx, cx.id);
-    own.is_some_and(|it| it.loses_lease || it.quorum_rtt > times::SLOW_LINK_MARGIN)
+    own.is_some_and(|report| report.loses_lease || report.quorum_rtt > times::SLOW_LINK_MARGIN)
 }
 
 /// How long a successor may need to receive the last entries over this leader's link, beyond the usual allowance.
@@ -31,18 +31,23 @@ pub(super) fn catch_up_time(cx: &Context, quorum_rtts: &QuorumRtts) -> Duration 
     if cx.leads() && voters.any(|id| better_quorum_rtt(cx, quorum_rtts, id).is_some()) {
         return times::SLOW_LINK_BACKLOG_TIMEOUTS * cx.election_timeout();
     }
-    let own = quorum_rtts.report_of(cx, cx.id).filter(|it| it.loses_lease);
+    let own = quorum_rtts
+        .report_of(cx, cx.id)
+        .filter(|report| report.loses_lease);
     // An entry may need a second round trip. On links that have just become slow, the leader would take that for a stall.
-    let is_slow = |it: &Duration| headroom(&cx.settings.config, *it) == Headroom::None;
+    let is_slow =
+        |round_trip: &Duration| headroom(&cx.settings.config, *round_trip) == Headroom::None;
     let latest = quorum_rtts.latest(cx).filter(is_slow);
-    own.map(|it| it.quorum_rtt).max(latest).unwrap_or_default()
+    own.map(|report| report.quorum_rtt)
+        .max(latest)
+        .unwrap_or_default()
 }
 
 /// Whether the operator prefers this leader to that voter.
 fn is_preferred_to(cx: &Context, id: NodeId) -> bool {
     [&cx.settings.prefer, &cx.settings.take_back]
         .iter()
-        .any(|list| list.iter().find(|it| [cx.id, id].contains(it)) == Some(&cx.id))
+        .any(|list| list.iter().find(|listed| [cx.id, id].contains(listed)) == Some(&cx.id))
 }
 
 /// The quorum RTT of a voter, if it is so much shorter than this leader's that a transfer is worth the interruption.
@@ -66,7 +71,9 @@ pub(super) fn better_quorum_rtt(
 /// Whether the links of a preferred voter are good enough for it to take the leadership back: its lease would work with ease, or would
 /// work and be no worse than this leader's. A voter that cannot report its quorum RTT is judged by its link to this leader.
 pub(super) fn may_take_back(cx: &Context, quorum_rtts: &QuorumRtts, id: NodeId) -> bool {
-    let reported = quorum_rtts.report_of(cx, id).map(|it| it.quorum_rtt);
+    let reported = quorum_rtts
+        .report_of(cx, id)
+        .map(|report| report.quorum_rtt);
     let Some(other) = reported.or_else(|| cx.peer(id).shortest_round_trip()) else {
         return false;
     };

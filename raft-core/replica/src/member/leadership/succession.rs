@@ -165,15 +165,16 @@ impl Attempts {
         cx: &Context,
         preferred: &PreferredLeaders,
     ) -> Result<(), Violation> {
-        let is_early = |it: &Attempt| {
-            (it.reason, it.outcome) == (Reason::Preferred, Outcome::Unknown)
-                && preferred.is_delayed(it.to, it.at)
+        let is_early = |attempt: &Attempt| {
+            (attempt.reason, attempt.outcome) == (Reason::Preferred, Outcome::Unknown)
+                && preferred.is_delayed(attempt.to, attempt.at)
         };
         ensure(
             !self.0.iter().any(is_early),
             "a preferred voter that has led only briefly waits for its next turn",
         )?;
-        let interrupts = |it: &Attempt| it.reason == Reason::Preferred && it.interrupts_retry;
+        let interrupts =
+            |attempt: &Attempt| attempt.reason == Reason::Preferred && attempt.interrupts_retry;
         ensure(
             !self.0.iter().any(interrupts),
             "a preferred voter interrupts no other host's attempt to start the program",
@@ -184,7 +185,8 @@ impl Attempts {
             !self.0.iter().any(would_return),
             "a preferred voter whose disk stutters does not get the leadership back",
         )?;
-        let is_allowed = |it: &Attempt| !(it.reason.is_slowness() && cx.settings.keep_slow_leader);
+        let is_allowed =
+            |attempt: &Attempt| !(attempt.reason.is_slowness() && cx.settings.keep_slow_leader);
         ensure(
             self.0.iter().all(is_allowed),
             "a slow leader stays if the operator wants that",
@@ -192,8 +194,8 @@ impl Attempts {
     }
 
     fn place_of(&self, reason: Reason) -> Option<usize> {
-        let mut reasons = self.0.iter().map(|it| discriminant(&it.reason));
-        reasons.position(|it| it == discriminant(&reason))
+        let mut reasons = self.0.iter().map(|attempt| discriminant(&attempt.reason));
+        reasons.position(|ranked| ranked == discriminant(&reason))
     }
 
     /// Notes how the transfers have ended. `is_settled` means that this member leads, and is not ending that.
@@ -211,20 +213,24 @@ impl Attempts {
 
     /// This member has led for a while without being slow, so its role is not what slowed it down.
     pub(super) fn forget_slowness(&mut self) {
-        self.0.retain(|it| !it.reason.is_slowness());
+        self.0.retain(|attempt| !attempt.reason.is_slowness());
     }
 }
 
 /// The best successor among the voters that have a `rank`. Health comes first, then the lowest rank, and then the longest log. The latest
 /// response breaks a tie, because in an idle cluster a dead voter may also have the whole log.
 pub(crate) fn choose<R: Ord>(cx: &Context, rank: impl Fn(Peer<'_>) -> Option<R>) -> Option<NodeId> {
-    let ranked = cx.voters().filter_map(|it| {
-        let progress = (it.progress().map(|it| it.matched), it.answered(), it.id);
-        Some((it.suitability()?, rank(it)?, Reverse(progress)))
+    let ranked = cx.voters().filter_map(|peer| {
+        let progress = (
+            peer.progress().map(|progress| progress.matched),
+            peer.answered(),
+            peer.id,
+        );
+        Some((peer.suitability()?, rank(peer)?, Reverse(progress)))
     });
     let (.., Reverse((.., chosen))) = ranked.min()?;
     let is_alternative =
-        |it: Peer<'_>| it.suitability() == Some(Suitability::Healthy) && rank(it).is_some();
+        |peer: Peer<'_>| peer.suitability() == Some(Suitability::Healthy) && rank(peer).is_some();
     cx.require(
         cx.peer(chosen).voter_impairment().is_none() || !cx.voters().any(is_alternative),
         "a voter that the leader reports as impaired succeeds it only if no healthy one can",
@@ -288,15 +294,15 @@ impl LeadershipState {
         let previous = place.map(|place| self.attempts.0[place]);
         if !self.is_settled(cx)
             || reason.is_slowness() && cx.settings.keep_slow_leader
-            || previous.is_some_and(|it| cx.since(it.at) < it.pause(cx))
+            || previous.is_some_and(|attempt| cx.since(attempt.at) < attempt.pause(cx))
         {
             return None;
         }
-        let failed = previous.filter(|it| it.outcome != Outcome::HasLed);
-        let rank = |it: Peer<'_>| self.rank(cx, fitness, reason, it);
-        let is_untried = |id| failed.is_none_or(|it| it.to != id);
-        let to =
-            choose(cx, |it| rank(it).filter(|_| is_untried(it.id))).or_else(|| choose(cx, rank))?;
+        let failed = previous.filter(|attempt| attempt.outcome != Outcome::HasLed);
+        let rank = |peer: Peer<'_>| self.rank(cx, fitness, reason, peer);
+        let is_untried = |id| failed.is_none_or(|attempt| attempt.to != id);
+        let to = choose(cx, |peer| rank(peer).filter(|_| is_untried(peer.id)))
+            .or_else(|| choose(cx, rank))?;
         let mut backoff = Backoff::default();
         if let Some(useless) = failed.or(previous.filter(|_| reason.is_slowness())) {
             backoff = useless.backoff;
@@ -332,7 +338,7 @@ impl LeadershipState {
         peer: Peer<'_>,
     ) -> Option<Rank> {
         let id = peer.id;
-        let is_healthy = |it: Peer<'_>| it.suitability() == Some(Suitability::Healthy);
+        let is_healthy = |peer: Peer<'_>| peer.suitability() == Some(Suitability::Healthy);
         let is_fit = peer.suitability()? <= Suitability::Impaired;
         let latency = cx.latency_of(id).unwrap_or(Duration::MAX);
         match reason {
@@ -360,8 +366,9 @@ impl LeadershipState {
             // export, and its return would then end the transfer to another member each time.
             Reason::Preferred => {
                 let would_stay = is_healthy(peer)
-                    && fitness
-                        .is_none_or(|it| !it.is_exporting() && !slow::has_slower_disk(cx, id))
+                    && fitness.is_none_or(|fitness| {
+                        !fitness.is_exporting() && !slow::has_slower_disk(cx, id)
+                    })
                     && slow_link::may_take_back(cx, &self.quorum_rtts, id);
                 Some((
                     self.preferred.rank(cx, id).filter(|_| would_stay)?,

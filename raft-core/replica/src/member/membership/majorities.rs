@@ -94,7 +94,8 @@ impl View {
 
     /// By how many places and by how many votes a list outnumbers the rest. `None` stands for the list of the permanent nodes.
     fn margins(&self, list: Option<&Ids>) -> (isize, isize) {
-        let is_listed = |id: &NodeId| list.map_or(!self.extra.contains(id), |it| it.contains(id));
+        let is_listed =
+            |id: &NodeId| list.map_or(!self.extra.contains(id), |list| list.contains(id));
         let margin = |ids: &Ids| {
             ids.iter()
                 .map(|id| if is_listed(id) { 1 } else { -1 })
@@ -162,11 +163,11 @@ mod tests {
         let sets = || 1..1 << NODES;
         let views = sets().flat_map(|places| {
             let voters = sets().filter(move |voters| voters & !places == 0);
-            voters.flat_map(move |voters| [0b1, 0b11, 0b111].map(|it| view(voters, places, it)))
+            voters.flat_map(move |voters| [0b1, 0b11, 0b111].map(|mask| view(voters, places, mask)))
         });
         for before in views {
             let list = before.lists.get(&NodeId(0)).unwrap();
-            let omits = |it: &View| 2 * (&it.voters - list).len() > it.voters.len();
+            let omits = |view: &View| 2 * (&view.voters - list).len() > view.voters.len();
             for id in (1..NODES).map(NodeId) {
                 for role in [Role::NoPlace, Role::Waiting, Role::Voter] {
                     let after = before.with(id, role, false);

@@ -76,7 +76,7 @@ impl Transition {
         majorities::check(cx, book, id, role, self.purpose == Purpose::Extra)
             .map_err(ChangeBlocked::Majority)?;
         // A full member may be unable to store the entries that it is missing, and no deletion could then be committed.
-        if self.is_final() && self.would_need(cx, |it| it.is_full()).is_some() {
+        if self.is_final() && self.would_need(cx, |peer| peer.is_full()).is_some() {
             return Err(ChangeBlocked::Space);
         }
         let Some(change) = self.change else {
@@ -95,7 +95,7 @@ impl Transition {
             return Err(ChangeBlocked::Core(ChangeRefusal::NoMajority));
         }
         // A broken path between two voters does not count, because removing either of them repairs it.
-        let needed = self.would_need(cx, |it| it.impairment().is_some());
+        let needed = self.would_need(cx, |peer| peer.impairment().is_some());
         needed.map_or(Ok(()), |id| Err(ChangeBlocked::Impaired(id)))
     }
 
@@ -111,7 +111,7 @@ impl Transition {
             _ if needed(&voters).is_some() => return None,
             Change::Promote(id) => voters.push(cx.peer(id)),
             // A silent disk makes way for a better one, so its removal must not wait for the others.
-            Change::Remove(id) if self.is_final() => voters.retain(|it| it.id != id),
+            Change::Remove(id) if self.is_final() => voters.retain(|peer| peer.id != id),
             Change::Remove(_) | Change::AddLearner(_) | Change::Demote(_) => {}
         }
         needed(&voters)
@@ -124,11 +124,13 @@ impl Transition {
             "a change of membership begins only when the previous one is committed",
         );
         cx.require(
-            self.would_need(cx, |it| it.impairment().is_some())
+            self.would_need(cx, |peer| peer.impairment().is_some())
                 .is_none(),
             "no change of membership makes a healthy majority depend on an impaired voter",
         );
-        let number = |it: Option<Incarnation>| it.map_or(0, |it| it.number);
+        let number = |incarnation: Option<Incarnation>| {
+            incarnation.map_or(0, |incarnation| incarnation.number)
+        };
         let rises = number(self.incarnation) > number(book.incarnation(cx, self.id));
         cx.require(
             !rises || cx.votes(self.id).is_none(),

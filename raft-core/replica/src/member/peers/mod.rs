@@ -107,11 +107,15 @@ impl Peers {
     }
 
     pub(crate) fn is_any_full(&self) -> bool {
-        self.records.values().any(|it| it.log.full_at.is_some())
+        self.records
+            .values()
+            .any(|record| record.log.full_at.is_some())
     }
 
     pub(crate) fn is_any_tight(&self) -> bool {
-        self.records.values().any(|it| it.log.tight_ticks > 0)
+        self.records
+            .values()
+            .any(|record| record.log.tight_ticks > 0)
     }
 
     /// A full follower repeats its announcement, so a lost one does no harm, and none has to be withdrawn.

@@ -33,14 +33,19 @@ impl Peer<'_> {
     /// replaced, or belongs to another cluster.
     pub(crate) fn is_excluded(self) -> bool {
         let handshake = self.handshakes.get(&self.id);
-        handshake.is_some_and(|(it, _)| self.gate.excludes(self.id, &it.disk_identity))
+        handshake
+            .is_some_and(|(handshake, _)| self.gate.excludes(self.id, &handshake.disk_identity))
     }
 
     /// The conditions that it has recently announced.
     pub(crate) fn conditions(self) -> BTreeSet<Condition> {
-        let process = self.recent_handshake().and_then(|it| it.process.as_ref());
-        let health = (self.own().map(|it| &it.health)).or(process.map(|it| &it.health));
-        health.map(|it| it.conditions.clone()).unwrap_or_default()
+        let process = self
+            .recent_handshake()
+            .and_then(|handshake| handshake.process.as_ref());
+        let health = (self.own().map(|own| &own.health)).or(process.map(|process| &process.health));
+        health
+            .map(|report| report.conditions.clone())
+            .unwrap_or_default()
     }
 
     pub(crate) fn is_stopping(self) -> bool {
@@ -54,28 +59,34 @@ impl Peer<'_> {
 
     /// Whether it waits only for the leader's release before it exits, or has exited in order.
     pub(crate) fn is_leaving(self) -> bool {
-        self.recent_handshake().is_some_and(|it| it.is_leaving())
+        self.recent_handshake()
+            .is_some_and(|handshake| handshake.is_leaving())
     }
 
     /// This holds while it is down, because the cluster still needs the program then.
     pub(crate) fn has_program(self) -> bool {
-        let process = (self.handshakes.get(&self.id)).and_then(|(it, _)| it.process.as_ref());
-        process.is_some_and(|it| it.health.has_program) && !self.is_excluded()
+        let process =
+            (self.handshakes.get(&self.id)).and_then(|(handshake, _)| handshake.process.as_ref());
+        process.is_some_and(|process| process.health.has_program) && !self.is_excluded()
     }
 
     /// Whether it has found its database damaged. This holds while it is down, because a restart repairs nothing.
     pub(crate) fn is_damaged(self) -> bool {
-        let process = (self.handshakes.get(&self.id)).and_then(|(it, _)| it.process.as_ref());
-        let health = (self.own().map(|it| &it.health)).or(process.map(|it| &it.health));
-        health.is_some_and(|it| it.conditions.contains(&Condition::DatabaseDamaged))
+        let process =
+            (self.handshakes.get(&self.id)).and_then(|(handshake, _)| handshake.process.as_ref());
+        let health = (self.own().map(|own| &own.health)).or(process.map(|process| &process.health));
+        health.is_some_and(|report| report.conditions.contains(&Condition::DatabaseDamaged))
     }
 
     pub(crate) fn is_full(self) -> bool {
-        self.record().log.full_at.is_some() || self.own().is_some_and(|it| it.is_full)
+        self.record().log.full_at.is_some() || self.own().is_some_and(|own| own.is_full)
     }
 
     pub(crate) fn has_lost_entries(self) -> bool {
-        self.gate.is_fenced(self.id) || self.progress().is_some_and(|it| it.lost_entries)
+        self.gate.is_fenced(self.id)
+            || self
+                .progress()
+                .is_some_and(|progress| progress.lost_entries)
     }
 
     /// Why it accepts no entries.
@@ -93,7 +104,7 @@ impl Peer<'_> {
     /// A vote replaces a file, which can fail while appending to the log works. The file `disk` is replaced in the same way after every write
     /// of the log, so it shows that before an election does.
     pub(crate) fn cannot_vote(self) -> bool {
-        let since = self.own().and_then(|it| it.unrecorded_since);
+        let since = self.own().and_then(|own| own.unrecorded_since);
         since.is_some_and(|at| !self.is_within(at, times::REPLACE_FILE_TIMEOUTS))
             || self.record().log.election_health.cannot_vote
     }
@@ -107,7 +118,7 @@ impl Peer<'_> {
 
     /// Whether it has reported that its state machine does not keep up with the commits.
     pub(crate) fn is_behind(self) -> bool {
-        self.report().is_some_and(|it| !it.is_caught_up)
+        self.report().is_some_and(|report| !report.is_caught_up)
     }
 
     /// Whether this leader has no reason to doubt that it serves its clients. Every member is briefly behind after its start.
@@ -132,8 +143,9 @@ impl Peer<'_> {
     /// Why this leader does not count on it as a voter.
     pub(crate) fn voter_impairment(self) -> Option<Impairment> {
         let unheard = self.record().log.election_health.unheard;
-        let is_missed =
-            |it: Peer<'_>| unheard & it.bit() != 0 && it.impairment().is_none() && !it.is_late();
+        let is_missed = |peer: Peer<'_>| {
+            unheard & peer.bit() != 0 && peer.impairment().is_none() && !peer.is_late()
+        };
         let misses_voters = self.is_late() || unheard != 0 && self.voters().any(is_missed);
         self.impairment()
             .or(misses_voters.then_some(Impairment::MissesVoters))
@@ -149,8 +161,8 @@ impl Peer<'_> {
 
     /// `None` if it would refuse to succeed this leader, or could not win.
     pub(crate) fn suitability(self) -> Option<Suitability> {
-        let has_log =
-            (self.progress()).is_none_or(|it| !it.lost_entries && it.mode != SendMode::Snapshot);
+        let has_log = (self.progress())
+            .is_none_or(|progress| !progress.lost_entries && progress.mode != SendMode::Snapshot);
         if !has_log || !matches!(self.record().willingness, Willingness::Since(_)) {
             None
         } else if self.willing_since().is_none() || self.is_excluded() {
@@ -166,11 +178,11 @@ impl Peer<'_> {
 
     /// A condition that all running voters have is no reason to choose another one.
     fn has_impairing_condition(self) -> bool {
-        let runs = |it: &Peer<'_>| it.own().is_some() || it.recent_handshake().is_some();
+        let runs = |peer: &Peer<'_>| peer.own().is_some() || peer.recent_handshake().is_some();
         self.conditions().iter().any(|condition| match condition {
             // These are the same under any leader, although not every node reports them.
             Condition::StoreFull | Condition::Restoring => false,
-            _ => (self.voters().filter(runs)).any(|it| !it.conditions().contains(condition)),
+            _ => (self.voters().filter(runs)).any(|peer| !peer.conditions().contains(condition)),
         })
     }
 
@@ -180,18 +192,21 @@ impl Peer<'_> {
 
     /// For this member itself: what it reports to its leader. A hung voter sends no handshakes, although its transport runs.
     pub(crate) fn own_election_health(self) -> ElectionHealth {
-        let is_heard = |it: Peer<'_>| {
-            it.recent_handshake().is_some()
-                && !it.is_excluded()
-                && !it.is_late()
-                && !it.is_unmeasured()
+        let is_heard = |peer: Peer<'_>| {
+            peer.recent_handshake().is_some()
+                && !peer.is_excluded()
+                && !peer.is_late()
+                && !peer.is_unmeasured()
         };
-        let is_deaf = |it: Peer<'_>| is_heard(it) && it.ignores_probes();
-        let others = || self.voters().filter(|it| it.id != self.id);
+        let is_deaf = |peer: Peer<'_>| is_heard(peer) && peer.ignores_probes();
+        let others = || self.voters().filter(|peer| peer.id != self.id);
         ElectionHealth {
-            unheard: others().filter(|it| !is_heard(*it)).map(Peer::bit).sum(),
+            unheard: others()
+                .filter(|peer| !is_heard(*peer))
+                .map(Peer::bit)
+                .sum(),
             cannot_vote: self.cannot_vote(),
-            deaf: others().filter(|it| is_deaf(*it)).map(Peer::bit).sum(),
+            deaf: others().filter(|peer| is_deaf(*peer)).map(Peer::bit).sum(),
         }
     }
 }

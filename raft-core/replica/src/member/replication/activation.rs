@@ -50,12 +50,13 @@ impl Activation {
         let allowed = holders
             .map(|id| announced_by(versions, id))
             .chain(cx.settings.max_version);
-        Some(allowed.fold(versions.supported, u32::min)).filter(|it| *it > versions.active)
+        Some(allowed.fold(versions.supported, u32::min))
+            .filter(|version| *version > versions.active)
     }
 
     pub(crate) fn warn_if_too_late(&mut self, cx: &Context, applier: &Applier) {
         let active = applier.applied().versions.active;
-        if let Some(max_version) = cx.settings.max_version.filter(|it| *it < active)
+        if let Some(max_version) = cx.settings.max_version.filter(|limit| *limit < active)
             && !std::mem::replace(&mut self.has_warned, true)
         {
             let remedy = "an active version cannot be taken back, so do not start an older binary: raise the limit, or remove it";
@@ -82,7 +83,8 @@ pub(crate) fn complete(
     status.active_version = versions.active;
     status.supported_version = versions.supported;
     let holds = |limit: &u32| versions.is_own_applied && announced(cx.id) <= *limit;
-    status.max_version = (cx.settings.max_version).filter(|it| holds(it) && *it >= versions.active);
+    status.max_version =
+        (cx.settings.max_version).filter(|limit| holds(limit) && *limit >= versions.active);
     let highest = holders
         .iter()
         .map(|id| announced(*id))

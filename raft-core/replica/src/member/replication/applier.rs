@@ -123,7 +123,9 @@ impl Applier {
             .filter_map(request)
             .collect();
         let bytes = entries.iter().map(|(_, content)| content.len()).sum();
-        self.request_term = entries.last().map_or(self.request_term, |it| it.0.term);
+        self.request_term = entries
+            .last()
+            .map_or(self.request_term, |entry| entry.0.term);
         let entry_at = |index| log.entries().entry(index);
         self.terms.commit(self.applying, through, entry_at);
         self.backlog += bytes;
@@ -192,8 +194,9 @@ impl Applier {
         self.applied = applied;
         // The initial state has no entry, so the applied index cannot show that it was loaded.
         let may_fail = self.queued_loads > 0 || self.rejection.is_some() || self.awaits_space();
-        let through = Some(self.applied.through).filter(|it| it.0 > 0 || !may_fail);
-        self.loading.retain(|it| Some(it.index) > through);
+        let through = Some(self.applied.through).filter(|index| index.0 > 0 || !may_fail);
+        self.loading
+            .retain(|position| Some(position.index) > through);
     }
 
     pub(crate) fn poll(&mut self, cx: &mut Context) {

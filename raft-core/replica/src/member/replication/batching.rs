@@ -34,9 +34,9 @@ struct Follower {
 impl Batching {
     pub(crate) fn check(&self, served_at: Duration) -> Result<(), Violation> {
         ensure(
-            self.followers
-                .values()
-                .all(|it| it.held.is_none() || it.batch_delay.waits_until(served_at).is_some()),
+            self.followers.values().all(|follower| {
+                follower.held.is_none() || follower.batch_delay.waits_until(served_at).is_some()
+            }),
             "entries are held back only until the end of a batch delay",
         )
     }
@@ -62,7 +62,7 @@ impl Batching {
             && cx
                 .peer(to)
                 .progress()
-                .is_some_and(|it| it.mode == SendMode::Stream)
+                .is_some_and(|progress| progress.mode == SendMode::Stream)
         {
             follower.held = Some(message);
             return [None, None];
@@ -77,7 +77,7 @@ impl Batching {
     /// Whether no commit waits for a follower, because it does not vote or is not among the fastest majority.
     fn is_spare(&self, cx: &Context, id: NodeId) -> bool {
         let (members, rank) = (cx.state().membership(), |id| {
-            self.followers.get(&id).map(|it| it.rank)
+            self.followers.get(&id).map(|follower| follower.rank)
         });
         let faster = members
             .voters()
@@ -124,7 +124,7 @@ impl Batching {
     pub(crate) fn deadline(&self, now: Duration) -> Option<Duration> {
         self.followers
             .values()
-            .filter_map(|it| it.batch_delay.waits_until(now))
+            .filter_map(|follower| follower.batch_delay.waits_until(now))
             .min()
     }
 }

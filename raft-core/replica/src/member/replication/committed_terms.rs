@@ -53,7 +53,7 @@ impl CommittedTerms {
                 self.without_request = Some(previous);
             }
             if self.without_request == Some(previous) {
-                match command.as_ref().filter(|it| !is_addresses(it)) {
+                match command.as_ref().filter(|command| !is_addresses(command)) {
                     Some(request) => self.add_first_request(position, request),
                     None => self.without_request = Some(position),
                 }
@@ -64,7 +64,10 @@ impl CommittedTerms {
 
     fn add_start(&mut self, previous: LogPosition, first: LogPosition) {
         // After a restart, the member goes through terms that it knows already.
-        if let Err(place) = self.starts.binary_search_by_key(&first.term, |it| it.term) {
+        if let Err(place) = self
+            .starts
+            .binary_search_by_key(&first.term, |start| start.term)
+        {
             let start = TermStart {
                 term: first.term,
                 previous,
@@ -79,7 +82,11 @@ impl CommittedTerms {
 
     fn add_first_request(&mut self, position: LogPosition, request: &[u8]) {
         self.without_request = None;
-        if let Some(start) = self.starts.iter_mut().find(|it| it.term == position.term) {
+        if let Some(start) = self
+            .starts
+            .iter_mut()
+            .find(|start| start.term == position.term)
+        {
             let mut checksum = crc32fast::Hasher::new();
             checksum.update(&position.index.0.to_le_bytes());
             checksum.update(request);
@@ -102,8 +109,8 @@ mod tests {
             command: (index % 3 != 1).then(|| Bytes::from(index.to_string())),
         };
         let log: Vec<_> = (0..=through).map(entry).collect();
-        terms.commit(position(after), position(through), |it| {
-            log.get(it.0 as usize)
+        terms.commit(position(after), position(through), |index| {
+            log.get(index.0 as usize)
         });
     }
 
@@ -113,7 +120,12 @@ mod tests {
         commit(&mut whole, 0, 6);
         let firsts: Vec<_> = whole.starts.iter().map(TermStart::first).collect();
         assert_eq!(firsts, [at(1, 1), at(2, 4)]);
-        assert!(whole.starts.iter().all(|it| it.first_request.is_some()));
+        assert!(
+            whole
+                .starts
+                .iter()
+                .all(|start| start.first_request.is_some())
+        );
         for split in 0..=6 {
             let mut terms = CommittedTerms::default();
             commit(&mut terms, 0, split);
@@ -139,7 +151,7 @@ mod tests {
         let mut terms = CommittedTerms::default();
         commit(&mut terms, 0, 60);
         commit(&mut terms, 0, 3);
-        let kept: Vec<_> = terms.starts.iter().map(|it| it.term.0).collect();
+        let kept: Vec<_> = terms.starts.iter().map(|start| start.term.0).collect();
         assert_eq!(kept, Vec::from_iter(5..=20));
     }
 }

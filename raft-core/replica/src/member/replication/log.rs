@@ -120,21 +120,22 @@ impl Log {
     }
 
     pub(crate) fn check(&self) -> Result<(), Violation> {
-        let is_running = |awaited| self.running.is_some_and(|it| it.0 == awaited);
+        let is_running = |awaited| self.running.is_some_and(|running| running.0 == awaited);
         let waits = |is_task: fn(&LogTask) -> bool| self.tasks.iter().any(is_task);
         ensure(
             self.syncing_bytes == 0
                 || is_running(Awaited::Sync)
-                || waits(|it| matches!(it, LogTask::Write(_))),
+                || waits(|task| matches!(task, LogTask::Write(_))),
             "a write that has found no space is repeated",
         )?;
         ensure(
             self.is_installing
-                == (is_running(Awaited::Install) || waits(|it| matches!(it, LogTask::Install(..)))),
+                == (is_running(Awaited::Install)
+                    || waits(|task| matches!(task, LogTask::Install(..)))),
             "the core's actions wait exactly until the log follows an installed snapshot",
         )?;
         ensure(
-            !(self.tasks.iter().skip(1)).any(|it| matches!(it, LogTask::Remove(_))),
+            !(self.tasks.iter().skip(1)).any(|task| matches!(task, LogTask::Remove(_))),
             "a removal of files ends before the log changes again",
         )?;
         self.entries.check()

@@ -21,7 +21,7 @@ impl Openings {
                 && cx
                     .peer(from)
                     .progress()
-                    .is_some_and(|it| it.matched < *index)
+                    .is_some_and(|progress| progress.matched < *index)
         })
     }
 

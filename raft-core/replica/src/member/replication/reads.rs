@@ -97,11 +97,10 @@ impl Reads {
                 // After an error the follower asks the next leader.
                 waits => waits.is_ok(),
             });
-        while let Some((read, token)) = self
-            .own
-            .take()
-            .or_else(|| self.latest.and_then(|it| Some((cx.node.read(cx.now)?, it))))
-        {
+        while let Some((read, token)) = self.own.take().or_else(|| {
+            self.latest
+                .and_then(|token| Some((cx.node.read(cx.now)?, token)))
+        }) {
             match cx.node.read_index(&read) {
                 Ok(Some(index)) => self.release(cx, token, index),
                 Ok(None) => return self.own = Some((read, token)),
@@ -131,7 +130,7 @@ impl Reads {
 
     /// A real leader knows all that was committed before the request. An old copy of an only voter does not, but can elect itself.
     pub(crate) fn responded(&mut self, cx: &mut Context, request: u64, index: LogIndex) {
-        if let Some(&(_, token, commit)) = self.asked.iter().find(|it| it.0 == request)
+        if let Some(&(_, token, commit)) = self.asked.iter().find(|read| read.0 == request)
             && commit <= index
         {
             self.release(cx, token, index);

@@ -18,7 +18,8 @@ pub(crate) struct Replay {
 impl Replay {
     pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
         ensure(
-            self.goal.is_none_or(|it| it.index <= cx.state().commit()),
+            self.goal
+                .is_none_or(|position| position.index <= cx.state().commit()),
             "only committed entries are replayed",
         )
     }

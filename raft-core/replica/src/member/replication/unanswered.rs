@@ -39,14 +39,20 @@ impl Unanswered {
     /// The watched request, unless its client has given up.
     fn pending(&self, cx: &Context) -> Option<&Watched> {
         let lifetime = times::LAST_RETRY_TIMEOUTS * cx.election_timeout();
-        self.0.as_ref().filter(|it| cx.since(it.at) < lifetime)
+        self.0
+            .as_ref()
+            .filter(|watched| cx.since(watched.at) < lifetime)
     }
 
     pub(crate) fn submitted(&mut self, cx: &Context, request: &[u8]) {
         let misses = match self.pending(cx) {
             _ if cx.known_leader().is_none_or(|id| id == cx.id) => return self.clear(),
-            Some(it) if cx.since(it.at) < times::SILENCE_TIMEOUTS * cx.election_timeout() => return,
-            Some(it) => it.misses.saturating_add(1),
+            Some(watched)
+                if cx.since(watched.at) < times::SILENCE_TIMEOUTS * cx.election_timeout() =>
+            {
+                return;
+            }
+            Some(watched) => watched.misses.saturating_add(1),
             None => 0,
         };
         if misses == MAX_MISSES {
@@ -64,9 +70,9 @@ impl Unanswered {
 
     /// An entry is a request behind a stamp.
     pub(crate) fn entry_received(&mut self, entry: &[u8]) {
-        self.0.take_if(|it| {
-            let start = entry.len().checked_sub(it.length);
-            start.is_some_and(|start| entry[start..].starts_with(&it.prefix))
+        self.0.take_if(|watched| {
+            let start = entry.len().checked_sub(watched.length);
+            start.is_some_and(|start| entry[start..].starts_with(&watched.prefix))
         });
     }
 
@@ -76,6 +82,7 @@ impl Unanswered {
     }
 
     pub(crate) fn has_lasted(&self, cx: &Context) -> bool {
-        self.pending(cx).is_some_and(|it| it.misses >= MAX_MISSES)
+        self.pending(cx)
+            .is_some_and(|watched| watched.misses >= MAX_MISSES)
     }
 }

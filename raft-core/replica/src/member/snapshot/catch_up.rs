@@ -66,7 +66,10 @@ impl Snapshots {
         self.receiver.size_announced(position, bytes);
         // A new leader may not know that the awaited entry is committed, and may need this member to commit anything.
         // An earlier leader must not learn of it: the control message has no term, so a successor without that entry could still depose it.
-        if let Some(awaited) = self.compaction.awaits().filter(|it| *it > position)
+        if let Some(awaited) = self
+            .compaction
+            .awaits()
+            .filter(|awaited| *awaited > position)
             && cx.state().leader() == Some(leader)
         {
             links.send_control(cx, leader, ControlMessage::Committed(awaited));
@@ -107,7 +110,7 @@ impl Snapshots {
             let awaited = self
                 .compaction
                 .awaits()
-                .filter(|it| it.term > at_least.term);
+                .filter(|position| position.term > at_least.term);
             let at_least = awaited.unwrap_or(at_least);
             self.receiver.request(cx, links, leader, at_least);
         }
@@ -167,7 +170,8 @@ impl Snapshots {
 fn is_history_compared(cx: &Context, leader: NodeId) -> bool {
     let (commit, term) = (cx.state().commit(), cx.state().current_term());
     let is_compared = |history: &History| history.leads >= Some(term) && history.commit >= commit;
-    let history = (cx.handshakes.get(&leader)).and_then(|(it, _)| it.history.as_ref());
+    let history =
+        (cx.handshakes.get(&leader)).and_then(|(handshake, _)| handshake.history.as_ref());
     commit == LogIndex(0) || history.is_some_and(is_compared)
 }
 

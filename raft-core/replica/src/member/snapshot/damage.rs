@@ -27,10 +27,10 @@ const REMEDY: &str = "start a member whose database is intact, and then replace 
 
 impl Snapshots {
     pub(super) fn check_damage(&self, cx: &Context) -> Result<(), Violation> {
-        let offered = self.compaction.sendable().map(|it| it.position);
+        let offered = self.compaction.sendable().map(|snapshot| snapshot.position);
         let mut served = self.sender.pinned().chain(offered);
         ensure(
-            served.all(|it| Some(it) != cx.snapshot_kind.needs()),
+            served.all(|position| Some(position) != cx.snapshot_kind.needs()),
             "a rejected export is not passed on",
         )?;
         self.search.check(cx)
@@ -39,7 +39,7 @@ impl Snapshots {
     pub(crate) fn export_rejected(&mut self, cx: &mut Context, position: LogPosition, error: &str) {
         // The sender is unknown after a restart.
         let source = self.receiver.source;
-        let (node, peer, index) = (cx.id.0, source.map(|it| it.0), position.index.0);
+        let (node, peer, index) = (cx.id.0, source.map(|source| source.0), position.index.0);
         warn!(
             event = "export_rejected",
             node,
@@ -87,8 +87,8 @@ impl Snapshots {
         // A node that is not admitted knows the leader only from handshakes.
         let says_it_leads = |id: &_| {
             let handshake = cx.peer(*id).recent_handshake();
-            let leader = handshake.and_then(|it| it.leader.as_ref());
-            cx.is_joining() && leader.is_some_and(|it| it.0 == *id)
+            let leader = handshake.and_then(|handshake| handshake.leader.as_ref());
+            cx.is_joining() && leader.is_some_and(|leader| leader.0 == *id)
         };
         let leader = (self.receiver.awaited_leader(cx))
             .or_else(|| cx.handshakes.keys().copied().find(says_it_leads))

@@ -42,7 +42,10 @@ impl Pruning {
     }
 
     pub(super) fn keeps_older_snapshot(&self, except: Option<LogPosition>) -> bool {
-        self.kept.in_use.iter().any(|it| Some(*it) != except)
+        self.kept
+            .in_use
+            .iter()
+            .any(|position| Some(*position) != except)
     }
 
     pub(super) fn mark_corrupt(&mut self, position: LogPosition) {
@@ -61,7 +64,9 @@ impl Pruning {
         newest: LogPosition,
         in_use: impl Iterator<Item = LogPosition>,
     ) {
-        let in_use = in_use.filter(|it| it.index < newest.index).collect();
+        let in_use = in_use
+            .filter(|position| position.index < newest.index)
+            .collect();
         let kept = Kept { newest, in_use };
         if kept != self.kept && !self.is_running {
             cx.change_files(ImageTask::Prune {

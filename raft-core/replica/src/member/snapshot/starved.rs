@@ -53,8 +53,9 @@ impl Starved {
                 .peer(*id)
                 .progress()
                 .filter(|_| cx.peer(*id).is_in_touch());
-            progress
-                .is_some_and(|it| it.mode != SendMode::Stream || it.matched < cx.state().commit())
+            progress.is_some_and(|progress| {
+                progress.mode != SendMode::Stream || progress.matched < cx.state().commit()
+            })
         });
     }
 

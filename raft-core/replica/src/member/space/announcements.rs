@@ -89,9 +89,9 @@ impl Announcements {
     /// Makes clients refuse new writes while this member or a majority is full. A command that is refused before it is sent has a clear
     /// outcome, and does not hold up the deletions behind it in its session.
     pub(super) fn update(&mut self, cx: &mut Context, links: &mut Links, is_full: bool) {
-        let is_full_follower = |it: &Peer<'_>| it.id != cx.id && it.is_full();
-        let can_store = |it: &Peer<'_>| !is_full_follower(it) && it.is_in_touch();
-        self.is_majority_full = cx.voters().any(|it| is_full_follower(&it))
+        let is_full_follower = |peer: &Peer<'_>| peer.id != cx.id && peer.is_full();
+        let can_store = |peer: &Peer<'_>| !is_full_follower(peer) && peer.is_in_touch();
+        self.is_majority_full = cx.voters().any(|peer| is_full_follower(&peer))
             && cx.voters().filter(can_store).count() < cx.state().membership().majority();
         if self.is_majority_full {
             self.end_last_writes(cx);
@@ -145,13 +145,18 @@ impl Announcements {
     /// Whether a majority of the voters other than `id` has shown that it can store the committed entries. A follower that lags may
     /// turn out to be full, and a removal cannot be undone.
     pub(crate) fn is_stored_without(&self, cx: &Context, id: NodeId) -> bool {
-        let others = || cx.state().membership().voters().filter(|it| *it != id);
+        let others = || {
+            cx.state()
+                .membership()
+                .voters()
+                .filter(|voter| *voter != id)
+        };
         let has_entries = |id: &NodeId| {
             *id == cx.id
                 || cx
                     .peer(*id)
                     .progress()
-                    .is_some_and(|it| it.matched >= self.earlier_commit)
+                    .is_some_and(|progress| progress.matched >= self.earlier_commit)
         };
         2 * others().filter(has_entries).count() > others().count()
     }

@@ -55,9 +55,11 @@ pub(super) fn read<S: Storage>(
     let newest = usable_snapshots(dir, entries, machine.replica.position())?
         .first()
         .copied();
-    let snapshot = newest.map(|it| snapshots.header(it)).transpose()?;
+    let snapshot = newest
+        .map(|position| snapshots.header(position))
+        .transpose()?;
     // A crash may have come between the arrival of a snapshot and its install.
-    let installed = newest.filter(|it| entries.position(it.index) != Some(*it));
+    let installed = newest.filter(|position| entries.position(position.index) != Some(*position));
     files.check_end(installed.unwrap_or_default().max(entries.last()))?;
 
     let (covered, own) = (newest.unwrap_or_default(), machine.replica.position());
@@ -120,11 +122,15 @@ pub(super) fn snapshot_kind<S: Storage>(
     entries: &Outline<Bytes>,
     snapshot: Option<&Snapshot>,
 ) -> (SnapshotKind, bool) {
-    let needs = snapshot.map(|it| it.position).unwrap_or_default();
+    let needs = snapshot
+        .map(|snapshot| snapshot.position)
+        .unwrap_or_default();
     match snapshot {
         _ if !machine.replica.is_database() => (SnapshotKind::IMAGES, false),
         _ if machine.contains(needs) => (SnapshotKind::DATABASE, false),
-        Some(it) if it.kind != Kind::Checkpoint => (SnapshotKind::DATABASE, !it.is_placeholder()),
+        Some(snapshot) if snapshot.kind != Kind::Checkpoint => {
+            (SnapshotKind::DATABASE, !snapshot.is_placeholder())
+        }
         None if entries.is_joining() => (SnapshotKind::DATABASE, false),
         _ => (SnapshotKind::missing_database(needs), false),
     }

@@ -70,10 +70,16 @@ pub(super) fn usable_snapshots(
 ) -> Result<Vec<LogPosition>, StoreError> {
     let recorded = log_end::read(&**dir)?.map(|(_, commit)| commit);
     let known = recorded.into_iter().chain([applied]);
-    let known = known.filter(|it| entries.position(it.index) == Some(*it));
-    let commit = known.map(|it| it.index).max().unwrap_or_default();
-    let contradicts = |it: &LogPosition| {
-        it.index <= commit && entries.position(it.index).is_some_and(|own| own != *it)
+    let known = known.filter(|position| entries.position(position.index) == Some(*position));
+    let commit = known
+        .map(|position| position.index)
+        .max()
+        .unwrap_or_default();
+    let contradicts = |position: &LogPosition| {
+        position.index <= commit
+            && entries
+                .position(position.index)
+                .is_some_and(|own| own != *position)
     };
     Snapshots(Arc::clone(dir)).reaching_except(entries.base(), contradicts)
 }
@@ -135,8 +141,8 @@ impl Opening {
             StartMode::Restart => {
                 match ReadLog::read(&dir, files(), &settings.cluster, settings.config.id()) {
                     Ok((log, entries)) => (entries, Some(UnopenedLog::Read(log))),
-                    Err(StoreError::NoLog(_)) => match state.disk_identity().filter(|it| {
-                        it.cluster_id.is_some()
+                    Err(StoreError::NoLog(_)) => match state.disk_identity().filter(|identity| {
+                        identity.cluster_id.is_some()
                             && state.state() == HardState::first_boot()
                             && !may_have_committed(&*dir)
                     }) {
@@ -209,7 +215,10 @@ impl Opening {
             self.new_record = is_outdated.then(|| record.clone());
             return Ok(record);
         }
-        let disk = self.state.disk_identity().map(|it| it.disk_id());
+        let disk = self
+            .state
+            .disk_identity()
+            .map(|identity| identity.disk_id());
         let record = DiskRecord::new(disk.unwrap_or_default(), joins);
         self.new_record = self.log.is_some().then(|| record.clone());
         Ok(record)
@@ -272,7 +281,11 @@ impl Opening {
     }
 
     fn store_record(&mut self) -> Result<(), StoreError> {
-        match self.new_record.take().map(|it| it.write(&*self.dir)) {
+        match self
+            .new_record
+            .take()
+            .map(|record| record.write(&*self.dir))
+        {
             // A full disk must not prevent an upgrade. The member writes the record later.
             Some(Err(error))
                 if !(is_full(&error) && matches!(self.log, Some(UnopenedLog::Read(_)))) =>

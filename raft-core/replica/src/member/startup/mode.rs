@@ -117,9 +117,9 @@ pub(super) fn outdated(state: &StateFile) -> StoreError {
 
 fn has_never_run(state: &StateFile) -> bool {
     state.state() == HardState::first_boot()
-        && state
-            .disk_identity()
-            .is_none_or(|it| it.cluster_id.is_none() && it.status != DiskStatus::Lost)
+        && state.disk_identity().is_none_or(|identity| {
+            identity.cluster_id.is_none() && identity.status != DiskStatus::Lost
+        })
 }
 
 /// Refuses a directory that an earlier process has marked as unusable.
@@ -130,8 +130,8 @@ pub(crate) fn check_status(
 ) -> Result<(), StoreError> {
     state
         .disk_identity()
-        .map_or(Ok(()), |it| check_may_heal(dir, it))?;
-    match state.disk_identity().map(|it| it.status) {
+        .map_or(Ok(()), |identity| check_may_heal(dir, identity))?;
+    match state.disk_identity().map(|identity| identity.status) {
         Some(DiskStatus::Lost) => Err(StoreError::Unfit(
             dir.path(""),
             settings.config.id(),
@@ -164,13 +164,13 @@ pub(crate) fn lost_state(
     let stored = StateFile::with_any_voters(Arc::clone(dir), identity(settings)?).ok();
     // The term alone proves nothing, because the state file may have been restored from an earlier copy.
     let has_entries = has_applied || may_have_committed(&**dir);
-    let stored = stored.filter(|it| has_entries || !has_only_bootstrapped(settings, it));
+    let stored = stored.filter(|stored| has_entries || !has_only_bootstrapped(settings, stored));
     let mut state = StateFile::new(Arc::clone(dir), identity(settings)?);
     let stored = stored.as_ref().and_then(StateFile::disk_identity);
-    stored.map_or(Ok(()), |it| check_may_heal(&**dir, it))?;
+    stored.map_or(Ok(()), |identity| check_may_heal(&**dir, identity))?;
     state.set_disk_identity(match stored {
-        Some(it) if it.status == DiskStatus::Lost => it.clone(),
-        Some(it) if it.is_admitted() => it.lost(random),
+        Some(stored) if stored.status == DiskStatus::Lost => stored.clone(),
+        Some(stored) if stored.is_admitted() => stored.lost(random),
         _ => DiskIdentity::new(DiskStatus::Lost, random),
     });
     Ok(state)
@@ -178,9 +178,10 @@ pub(crate) fn lost_state(
 
 /// Whether the files beside the log show a committed entry, or cannot be read.
 pub(super) fn may_have_committed(dir: &dyn Dir) -> bool {
-    let has_no_snapshot = own::paths(dir, "", snapshots::FOLDER).is_ok_and(|it| it.is_empty());
-    let has_no_commit =
-        log_end::read(dir).is_ok_and(|it| it.is_none_or(|(_, commit)| commit.index == LogIndex(0)));
+    let has_no_snapshot =
+        own::paths(dir, "", snapshots::FOLDER).is_ok_and(|paths| paths.is_empty());
+    let has_no_commit = log_end::read(dir)
+        .is_ok_and(|end| end.is_none_or(|(_, commit)| commit.index == LogIndex(0)));
     !(has_no_snapshot && has_no_commit)
 }
 
@@ -188,7 +189,9 @@ pub(super) fn may_have_committed(dir: &dyn Dir) -> bool {
 /// and then no cluster has its cluster id.
 fn has_only_bootstrapped(settings: &Settings, state: &StateFile) -> bool {
     state.state().current_term == Term(0)
-        && state.disk_identity().is_some_and(|it| {
-            it.is_admitted() && it.cluster_id.is_some() && it.is_initial_disk(settings.config.id())
+        && state.disk_identity().is_some_and(|identity| {
+            identity.is_admitted()
+                && identity.cluster_id.is_some()
+                && identity.is_initial_disk(settings.config.id())
         })
 }

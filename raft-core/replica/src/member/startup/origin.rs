@@ -48,8 +48,11 @@ impl SavedState {
             StartMode::Empty => true,
             StartMode::Lost => {
                 // The file `disk` ties the state to this directory, even if the other files are damaged.
-                let saved_here = DiskRecord::read(dir).ok().flatten().map(|it| it.disk);
-                if let Some(cluster_id) = identity.and_then(|it| it.cluster_id)
+                let saved_here = DiskRecord::read(dir)
+                    .ok()
+                    .flatten()
+                    .map(|record| record.disk);
+                if let Some(cluster_id) = identity.and_then(|identity| identity.cluster_id)
                     && saved_here.map(StateOrigin::Disk) == Some(origin)
                 {
                     return Ok(StateOrigin::Cluster(cluster_id));
@@ -57,7 +60,7 @@ impl SavedState {
                 origin.may_join_any()
             }
             _ if record.awaits_state && self.disk != Some(record.disk.0) => {
-                match identity.filter(|it| it.cluster_id.is_some()) {
+                match identity.filter(|identity| identity.cluster_id.is_some()) {
                     Some(identity) => origin.allows(id, identity),
                     None => origin.may_join_any(),
                 }

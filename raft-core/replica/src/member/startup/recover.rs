@@ -111,7 +111,10 @@ fn recover_as(
         .first()
         .map(|newest| snapshots.header(*newest))
         .transpose()?;
-    if newest.as_ref().is_some_and(|it| it.is_placeholder()) {
+    if newest
+        .as_ref()
+        .is_some_and(|snapshot| snapshot.is_placeholder())
+    {
         return Err(Conflict::SurvivorWithoutState.into());
     }
     let stored = stored(&entries, newest.as_ref())?;
@@ -182,11 +185,15 @@ fn last_identity(
     let mut identity = identity.ok_or(Conflict::SurvivorWithoutLog)?;
     if identity.status == DiskStatus::Lost {
         let book = AddressBook::of_log(entries, snapshot, None);
-        let logged = book.latest_incarnations().and_then(|it| it.all.get(&id));
-        let logged = logged.filter(|it| it.number == identity.incarnation);
-        let disk = logged.map(|it| it.disk).or(identity.bootstrap.disk(id));
+        let logged = book
+            .latest_incarnations()
+            .and_then(|incarnations| incarnations.all.get(&id));
+        let logged = logged.filter(|incarnation| incarnation.number == identity.incarnation);
+        let disk = logged
+            .map(|incarnation| incarnation.disk)
+            .or(identity.bootstrap.disk(id));
         identity.rank.disk = disk
-            .filter(|it| *it != DiskId::NONE)
+            .filter(|disk| *disk != DiskId::NONE)
             .unwrap_or(identity.rank.disk);
     }
     Ok(identity)

@@ -132,7 +132,7 @@ pub fn verify<S: Storage>(
     if differences::includes(&*dir, settings.config.id()) {
         findings.push(Finding::StateDiffers);
     }
-    if (files.state.disk_identity()).is_some_and(|it| it.is_rehearsal()) {
+    if (files.state.disk_identity()).is_some_and(|identity| identity.is_rehearsal()) {
         findings.push(Finding::Rehearsal);
     }
     Ok(Verified {
@@ -153,7 +153,7 @@ pub(super) fn settings_of(dir: &Arc<dyn Dir>) -> Result<Settings, OpenError> {
     settings.alone = true;
     let state = StateFile::with_any_voters(Arc::clone(dir), identity(&settings)?)?;
     // Only this start accepts every directory that does not know yet whether to bootstrap.
-    if state.disk_identity().map(|it| it.status) == Some(DiskStatus::Empty) {
+    if state.disk_identity().map(|identity| identity.status) == Some(DiskStatus::Empty) {
         settings.start = Start::Auto;
     }
     Ok(settings)
@@ -209,7 +209,9 @@ fn read_without_state(
     let newest = usable_snapshots(dir, &entries, LogPosition::default())?
         .first()
         .copied();
-    let snapshot = newest.map(|it| snapshots.check(it)).transpose()?;
+    let snapshot = newest
+        .map(|position| snapshots.check(position))
+        .transpose()?;
     let log = stored(&entries, snapshot.as_ref())?;
     let last = log.last();
     files.check_end(last)?;
@@ -221,7 +223,11 @@ fn read_without_state(
 fn has_discarded_state(dir: &Arc<dyn Dir>) -> Result<bool, StoreError> {
     let snapshots = Snapshots(Arc::clone(dir));
     let newest = snapshots.reaching(LogPosition::default())?.first().copied();
-    Ok(newest.is_some_and(|it| snapshots.header(it).is_ok_and(|it| it.is_placeholder())))
+    Ok(newest.is_some_and(|position| {
+        snapshots
+            .header(position)
+            .is_ok_and(|snapshot| snapshot.is_placeholder())
+    }))
 }
 
 /// What a start would repair in the log.
@@ -231,9 +237,11 @@ fn log_findings(files: &mut Opening, dir: &dyn Dir) -> Result<Vec<Finding>, Stor
     };
     let torn = log.torn_write();
     let torn = torn.map_err(StoreError::io("read", &dir.path(segments::FOLDER)))?;
-    let torn = torn.map(|it| Finding::TornWrite(dir.path(&segments::name(it.segment)), it.offset));
+    let torn =
+        torn.map(|cut| Finding::TornWrite(dir.path(&segments::name(cut.segment)), cut.offset));
     let skipped = log.skipped_damage().cloned();
-    let skipped = skipped.map(|it| Finding::Damage(segments::explain(dir, it.into()).cause()));
+    let skipped =
+        skipped.map(|damage| Finding::Damage(segments::explain(dir, damage.into()).cause()));
     Ok(skipped.into_iter().chain(torn).collect())
 }
 
@@ -241,7 +249,7 @@ fn log_findings(files: &mut Opening, dir: &dyn Dir) -> Result<Vec<Finding>, Stor
 fn unread_damage(dir: &Arc<dyn Dir>) -> Result<Vec<Finding>, StoreError> {
     let snapshots = Snapshots(Arc::clone(dir));
     let all = snapshots.reaching(LogPosition::default())?.into_iter();
-    let errors = all.filter_map(|it| snapshots.check(it).err());
+    let errors = all.filter_map(|position| snapshots.check(position).err());
     let errors = errors.chain(founding::read(&**dir).err());
     let mut causes: Vec<String> = errors.map(|error| error.cause()).collect();
     // A crash may have come before its first write.

@@ -47,7 +47,7 @@ fn summarize(cx: &Context, impairments: &Impairments) -> Assessment {
 impl Assessor {
     pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
         ensure(
-            (self.latest).is_none_or(|it| it.term <= cx.state().current_term()),
+            (self.latest).is_none_or(|latest| latest.term <= cx.state().current_term()),
             "an assessment of the voters is from a term that has begun",
         )
     }
@@ -56,7 +56,7 @@ impl Assessor {
     pub(super) fn of_round(&self, cx: &Context) -> Option<Assessment> {
         let round = (cx.state().current_term(), cx.state().round());
         self.latest
-            .filter(|it| (it.term, it.round) == round)?
+            .filter(|latest| (latest.term, latest.round) == round)?
             .assessment
     }
 
@@ -78,16 +78,16 @@ impl Assessor {
         message: &Message,
         trailer: Option<Trailer>,
     ) {
-        if let Message::Heartbeat(it) = message
-            && it.term == cx.state().current_term()
+        if let Message::Heartbeat(heartbeat) = message
+            && heartbeat.term == cx.state().current_term()
             && cx.state().leader() == Some(from)
             && self
                 .latest
-                .is_none_or(|old| (old.term, old.round) <= (it.term, it.round))
+                .is_none_or(|old| (old.term, old.round) <= (heartbeat.term, heartbeat.round))
         {
             self.latest = Some(Dated {
-                term: it.term,
-                round: it.round,
+                term: heartbeat.term,
+                round: heartbeat.round,
                 at: cx.now,
                 assessment: trailer.and_then(Trailer::assessment),
             });
@@ -101,11 +101,14 @@ impl Assessor {
         impairments: Option<Impairments>,
         status: &mut LogStatus,
     ) {
-        let is_present = |it: &Dated| {
-            it.term == cx.state().current_term()
-                && cx.since(it.at) <= times::SILENCE_TIMEOUTS * cx.election_timeout()
+        let is_present = |latest: &Dated| {
+            latest.term == cx.state().current_term()
+                && cx.since(latest.at) <= times::SILENCE_TIMEOUTS * cx.election_timeout()
         };
-        let heartbeat = self.latest.filter(is_present).map(|it| it.assessment);
+        let heartbeat = self
+            .latest
+            .filter(is_present)
+            .map(|latest| latest.assessment);
         let (spare, impairments) = match (impairments, heartbeat) {
             (Some(impairments), _) => (Some(summarize(cx, &impairments).spare), impairments),
             (None, _) if cx.known_leader().is_none() => return,
@@ -121,7 +124,7 @@ impl Assessor {
                 };
                 let impairments = members
                     .voters()
-                    .map(|id| (id, impairment(id).map(|it| it.1)));
+                    .map(|id| (id, impairment(id).map(|ranked| ranked.1)));
                 (Some(assessment.spare), impairments.collect())
             }
         };
@@ -129,8 +132,8 @@ impl Assessor {
         for member in &mut status.members {
             member.doubt = impairments
                 .iter()
-                .find(|it| it.0 == member.id)
-                .and_then(|it| it.1);
+                .find(|impaired| impaired.0 == member.id)
+                .and_then(|impaired| impaired.1);
         }
     }
 }

@@ -43,15 +43,18 @@ fn peer_cannot_export(cx: &Context, id: NodeId) -> bool {
     let process = cx
         .peer(id)
         .recent_handshake()
-        .and_then(|it| it.process.as_ref());
-    process.is_some_and(|it| it.cannot_export)
+        .and_then(|handshake| handshake.process.as_ref());
+    process.is_some_and(|process| process.cannot_export)
 }
 
 /// Whether so many voters have empty or refused disks that no leader can be elected, whichever nodes are started.
 fn has_lost_majority(cx: &Context) -> bool {
     let has_lost_disk = |id: &NodeId| {
-        let disk = cx.handshakes.get(id).map(|(it, _)| &it.disk_identity);
-        cx.gate.is_fenced(*id) || disk.is_some_and(|it| !it.is_admitted())
+        let disk = cx
+            .handshakes
+            .get(id)
+            .map(|(handshake, _)| &handshake.disk_identity);
+        cx.gate.is_fenced(*id) || disk.is_some_and(|identity| !identity.is_admitted())
     };
     let members = cx.state().membership();
     let remaining = members.voters().filter(|id| !has_lost_disk(id));
@@ -104,7 +107,7 @@ impl Health {
             let own = cx
                 .peer(peer)
                 .trouble()
-                .filter(|it| *it == Cause::EntriesLost);
+                .filter(|cause| *cause == Cause::EntriesLost);
             if is_needed
                 && links.request_credit(cx, peer, Channel::Ordered)
                 && cx.leads()
@@ -145,8 +148,11 @@ impl Health {
     /// For a leader that has applied the entry `applied`: each voter, and why it does not count on it.
     fn impairments(&self, cx: &Context, applied: LogIndex) -> Impairments {
         let own = (!self.lag.is_caught_up(cx, applied)).then_some(Impairment::Behind);
-        let impairment = |it: Peer<'_>| it.voter_impairment().or(own.filter(|_| it.id == cx.id));
-        cx.voters().map(|it| (it.id, impairment(it))).collect()
+        let impairment =
+            |peer: Peer<'_>| peer.voter_impairment().or(own.filter(|_| peer.id == cx.id));
+        cx.voters()
+            .map(|peer| (peer.id, impairment(peer)))
+            .collect()
     }
 
     /// The assessment for this leader's heartbeats.

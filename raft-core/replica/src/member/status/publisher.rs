@@ -70,7 +70,11 @@ impl Publisher {
 
     /// A leader that has committed an entry of its own term knows all that is committed.
     pub(crate) fn committed(&mut self, cx: &mut Context, through: LogPosition) {
-        if self.view.tenure.is_some_and(|it| it.term == through.term) {
+        if self
+            .view
+            .tenure
+            .is_some_and(|tenure| tenure.term == through.term)
+        {
             let mut view = self.view;
             view.committed = Some((through.term, through.index));
             self.publish(cx, view);

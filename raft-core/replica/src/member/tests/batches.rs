@@ -32,7 +32,7 @@ fn only_small_jobs_with_entries_are_merged() {
     let Task::Apply(ApplyTask::Entries(merged)) = first.0 else {
         panic!("the job has changed its kind");
     };
-    let positions = merged.entries.iter().map(|it| it.0);
+    let positions = merged.entries.iter().map(|entry| entry.0);
     assert!(positions.eq([at(1, 1), at(1, 2)]) && merged.is_awaited);
     assert_eq!(merged.through, at(1, 2));
 }

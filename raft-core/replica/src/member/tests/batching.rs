@@ -43,7 +43,7 @@ fn busy() -> Hosts {
 #[test]
 fn a_write_takes_one_frame_and_all_followers_have_it_after_two_pauses() {
     let mut hosts = busy();
-    let frames = |hosts: &Hosts| hosts.sent(1, |it| matches!(it, Packet::Frame(_)));
+    let frames = |hosts: &Hosts| hosts.sent(1, |packet| matches!(packet, Packet::Frame(_)));
     assert_eq!(frames(&hosts), 4);
     pause(&mut hosts, 1);
     assert_eq!(frames(&hosts), 6);

@@ -9,10 +9,14 @@ fn ask_all(hosts: &mut Hosts, id: u64, changes: &[MemberChange]) -> Vec<Step> {
         hosts.ask(id, Admin::ChangeMembers(change.clone()));
     }
     hosts.pass(5 * STEP);
-    let steps = hosts.host(id).outputs.iter().filter_map(|it| match it {
-        Output::Notice(Notice::Reply(_, Reply::Step(step))) => Some(step.clone()),
-        _ => None,
-    });
+    let steps = hosts
+        .host(id)
+        .outputs
+        .iter()
+        .filter_map(|output| match output {
+            Output::Notice(Notice::Reply(_, Reply::Step(step))) => Some(step.clone()),
+            _ => None,
+        });
     steps.collect()
 }
 
@@ -51,12 +55,17 @@ fn a_late_response_is_not_taken_for_that_of_a_later_command() {
     let last = ask_all(&mut hosts, 2, &unknown);
     assert!(!matches!(last[..], [Step::Waiting(_)]), "{last:?}");
     // The leader's response arrives a second time, as if a further request had been under way.
-    let late = hosts.host(1).outputs.iter().rev().find_map(|it| match it {
-        Output::Send { to, packet } if to.0 == 2 && matches!(packet, Packet::Frame(_)) => {
-            Some(packet.clone())
-        }
-        _ => None,
-    });
+    let late = hosts
+        .host(1)
+        .outputs
+        .iter()
+        .rev()
+        .find_map(|output| match output {
+            Output::Send { to, packet } if to.0 == 2 && matches!(packet, Packet::Frame(_)) => {
+                Some(packet.clone())
+            }
+            _ => None,
+        });
     let late = late.unwrap();
     hosts.deliver(NodeId(1), NodeId(2), late);
     hosts.pass(STEP);

@@ -48,7 +48,7 @@ fn a_clock_that_goes_backwards_is_reported_under_any_leader() {
         hosts.ask(1, Admin::Transfer(Some(NodeId(leader))));
         hosts.pass(3 * T);
         let members = hosts.log(leader).members.into_iter();
-        let reported = members.map(|it| it.conditions.contains(&Condition::ClockWentBack));
+        let reported = members.map(|status| status.conditions.contains(&Condition::ClockWentBack));
         assert_eq!(Vec::from_iter(reported), [true, false, false]);
     }
 }
@@ -60,5 +60,5 @@ fn a_read_with_an_outdated_time_does_not_use_the_lease() {
     let member = &mut hosts.host(1).member;
     let [current, outdated] = [now, now - STEP].map(|time| member.begin_read(time));
     assert!(member.read(current).is_some() && member.read(outdated).is_none());
-    hosts.until(|it| it.host(1).member.read(outdated).is_some());
+    hosts.until(|hosts| hosts.host(1).member.read(outdated).is_some());
 }

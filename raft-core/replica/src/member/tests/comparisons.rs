@@ -6,18 +6,24 @@ use super::*;
 #[track_caller]
 fn left_out(hosts: &mut Hosts, meanwhile: impl FnOnce(&mut Hosts)) -> Vec<u64> {
     let result = |hosts: &mut Hosts| {
-        hosts.host(1).outputs.iter().find_map(|it| match it {
-            Output::Notice(Notice::Reply(_, Reply::Compared(result))) => result.clone().ok(),
-            _ => None,
-        })
+        hosts
+            .host(1)
+            .outputs
+            .iter()
+            .find_map(|output| match output {
+                Output::Notice(Notice::Reply(_, Reply::Compared(result))) => result.clone().ok(),
+                _ => None,
+            })
     };
     hosts.host(1).outputs.clear();
     hosts.ask(1, Admin::Compare);
     meanwhile(hosts);
     hosts.until(|hosts| result(hosts).is_some());
     let members = result(hosts).unwrap().members;
-    let others = members.iter().filter(|it| it.result != Compared::Equal);
-    others.map(|it| it.id.0).collect()
+    let others = members
+        .iter()
+        .filter(|member| member.result != Compared::Equal);
+    others.map(|member| member.id.0).collect()
 }
 
 /// Lets a member take this long for its fingerprint.

@@ -43,13 +43,17 @@ fn a_term_that_no_cluster_can_reach_is_dropped_on_every_path() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.pass(8 * T);
     let cluster_id = hosts.member(2).identity().unwrap();
-    let process = hosts.host(1).outputs.iter().find_map(|it| match it {
-        Output::Send {
-            packet: Packet::Datagram(bytes),
-            ..
-        } => Header::read(bytes)?.0.process,
-        _ => None,
-    });
+    let process = hosts
+        .host(1)
+        .outputs
+        .iter()
+        .find_map(|output| match output {
+            Output::Send {
+                packet: Packet::Datagram(bytes),
+                ..
+            } => Header::read(bytes)?.0.process,
+            _ => None,
+        });
     let with_header = |bytes: Vec<u8>| {
         Header {
             process,
@@ -71,9 +75,9 @@ fn a_term_that_no_cluster_can_reach_is_dropped_on_every_path() {
         }
     }
     hosts.pass(T);
-    let is_counted = |it: &&Output| {
+    let is_counted = |output: &&Output| {
         matches!(
-            it,
+            output,
             Output::Notice(Notice::Dropped {
                 reason: "implausible_term",
                 ..
@@ -110,7 +114,10 @@ fn a_snapshot_with_an_impossible_position_is_not_received() {
         hosts.deliver(NodeId(1), NodeId(2), Packet::Frame(vec![frame.into()]));
         hosts.pass(STEP);
         let files = hosts.host(2).memory.files();
-        assert_eq!(files.keys().any(|it| it.ends_with(".part")), is_received);
+        assert_eq!(
+            files.keys().any(|name| name.ends_with(".part")),
+            is_received
+        );
     }
 }
 
@@ -118,13 +125,18 @@ fn a_snapshot_with_an_impossible_position_is_not_received() {
 fn a_flipped_bit_in_a_handshake_makes_no_member_give_up_its_disk() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.pass(8 * T);
-    let latest = hosts.host(1).outputs.iter().rev().find_map(|it| match it {
-        Output::Send {
-            to: NodeId(2),
-            packet: Packet::Hello(bytes),
-        } => Some(bytes.to_vec()),
-        _ => None,
-    });
+    let latest = hosts
+        .host(1)
+        .outputs
+        .iter()
+        .rev()
+        .find_map(|output| match output {
+            Output::Send {
+                to: NodeId(2),
+                packet: Packet::Hello(bytes),
+            } => Some(bytes.to_vec()),
+            _ => None,
+        });
     let handshake = latest.unwrap();
     for bit in 0..8 * handshake.len() {
         let mut corrupt = handshake.clone();

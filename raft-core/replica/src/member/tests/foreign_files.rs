@@ -69,7 +69,7 @@ fn a_new_directory_with_a_foreign_file_under_one_of_our_names_is_refused() {
             let before = memory.files();
             let opened = open_in(&memory, settings(1, &[1, 2, 3], start), Duration::ZERO);
             let conflict = Conflict::ForeignFile(name.to_owned());
-            assert!(matches!(opened, Err(OpenError::Conflict(it)) if it == conflict));
+            assert!(matches!(opened, Err(OpenError::Conflict(found)) if found == conflict));
             assert_eq!(memory.files(), before);
         }
     }

@@ -16,7 +16,7 @@ fn is_lost(files: BTreeMap<String, Vec<u8>>) -> bool {
 fn damage(memory: &Memory, name: &str) {
     let offset = memory.files()[name]
         .windows(5)
-        .position(|it| it == b"first");
+        .position(|window| window == b"first");
     let file = memory.dir().open(name).unwrap();
     file.write_at(offset.unwrap() as u64, b"w").unwrap();
     file.sync().unwrap();
@@ -25,7 +25,7 @@ fn damage(memory: &Memory, name: &str) {
 fn is_aside(hosts: &mut Hosts) -> bool {
     let files = hosts.host(1).memory.durable();
     files.iter().any(|(name, bytes)| {
-        name.starts_with("aside/") && bytes.windows(5).any(|it| it == b"wirst")
+        name.starts_with("aside/") && bytes.windows(5).any(|window| window == b"wirst")
     })
 }
 
@@ -48,7 +48,10 @@ fn half_a_log_is_no_torn_write_after_a_stop_or_a_second() {
         let mut files = hosts.host(1).memory.durable();
         assert!(!is_lost(files.clone()));
         let mut zeroed = files[FIRST].clone();
-        let cut = zeroed.windows(6).position(|it| it == b"second").unwrap();
+        let cut = zeroed
+            .windows(6)
+            .position(|window| window == b"second")
+            .unwrap();
         zeroed[cut..].fill(0);
         for log in [zeroed[..cut].to_vec(), zeroed, older] {
             files.insert(FIRST.to_owned(), log);
@@ -135,7 +138,7 @@ fn neither_a_running_member_nor_a_start_holds_the_log_in_memory() {
     assert!(hosts.member(1).memory() < 8_000);
     let entries = |job: &Job| match &job.0 {
         Task::Apply(ApplyTask::Entries(committed)) => {
-            committed.entries.iter().map(|it| it.1.len()).sum()
+            committed.entries.iter().map(|entry| entry.1.len()).sum()
         }
         _ => 0,
     };

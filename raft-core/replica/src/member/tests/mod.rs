@@ -193,9 +193,9 @@ impl Hosts {
         self.host(id).outputs.clear();
         self.until(|hosts| {
             hosts.ask(id, Admin::ChangeMembers(change.clone()));
-            hosts.host(id).outputs.iter().any(|it| {
+            hosts.host(id).outputs.iter().any(|output| {
                 matches!(
-                    it,
+                    output,
                     Output::Notice(Notice::Reply(_, Reply::Step(Step::Done)))
                 )
             })
@@ -262,7 +262,7 @@ impl Hosts {
 
     fn deliver(&mut self, from: NodeId, to: NodeId, mut packet: Packet) {
         if let Packet::Hello(bytes) = &mut packet
-            && let Some((_, release)) = self.outdated_for.filter(|it| it.0 == to)
+            && let Some((_, release)) = self.outdated_for.filter(|outdated| outdated.0 == to)
         {
             let Some(handshake) = release(Handshake::decode(bytes).unwrap()) else {
                 return;
@@ -270,7 +270,7 @@ impl Hosts {
             *bytes = handshake.encode();
         }
         let knows = |host: &Host, id| host.peers.iter().any(|peer| peer.id == id);
-        let has_request = |it: &[u8]| it.windows(8).any(|name| name == b"answered");
+        let has_request = |bytes: &[u8]| bytes.windows(8).any(|name| name == b"answered");
         let is_dropped = self.without_entries.contains(&to.0)
             && matches!(&packet, Packet::Frame(parts) if has_request(&parts.concat()));
         let leaves = knows(&self.all[&from.0], to)
@@ -294,7 +294,7 @@ impl Hosts {
         self.all[&id]
             .outputs
             .iter()
-            .filter(|it| matches!(it, Output::Send { packet, .. } if is_it(packet)))
+            .filter(|output| matches!(output, Output::Send { packet, .. } if is_it(packet)))
             .count()
     }
 

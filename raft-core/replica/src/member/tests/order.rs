@@ -46,7 +46,7 @@ fn a_snapshot_is_not_acknowledged_before_the_log_begins_after_it() {
     hosts.cut.clear();
     hosts.until(|hosts| hosts.log(3).snapshot.0 > 0);
     hosts.pass(T);
-    let matched = |packet: &Packet| matches!(packet.message(), Some(Message::AppendEntriesResponse(it)) if matches!(it.result, AppendResult::Matched { .. }));
+    let matched = |packet: &Packet| matches!(packet.message(), Some(Message::AppendEntriesResponse(response)) if matches!(response.result, AppendResult::Matched { .. }));
     assert_eq!(hosts.sent(3, matched), 0);
     hosts.host(3).held = None;
     hosts.until(|hosts| hosts.text(3) == hosts.text(1) && hosts.sent(3, matched) > 0);
@@ -86,23 +86,23 @@ fn a_commit_and_the_end_of_a_lease_are_published_before_a_peer_hears_of_them() {
     let place =
         |is_it: &dyn Fn(&Output) -> bool| hosts.all[&1].outputs.iter().position(is_it).unwrap();
     let committed = place(
-        &|it| matches!(it, Output::Publish(view) if view.read_index(hosts.now) == Some(last)),
+        &|output| matches!(output, Output::Publish(view) if view.read_index(hosts.now) == Some(last)),
     );
     assert!(
         committed
-            < place(&|it| matches!(
-                it,
+            < place(&|output| matches!(
+                output,
                 Output::Send {
                     packet: Packet::Frame(_),
                     ..
                 }
             ))
     );
-    let ended = place(&|it| matches!(it, Output::Publish(view) if view.lease.is_none()));
+    let ended = place(&|output| matches!(output, Output::Publish(view) if view.lease.is_none()));
     assert!(
         ended
-            < place(&|it| matches!(
-                it,
+            < place(&|output| matches!(
+                output,
                 Output::Send { packet, .. } if matches!(packet.message(), Some(Message::TimeoutNow(_)))
             ))
     );

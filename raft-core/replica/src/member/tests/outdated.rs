@@ -7,21 +7,21 @@ use crate::member::wire::handshake::Level;
 
 /// What each kind of early release makes of a current handshake.
 const RELEASES: [Release; 4] = [
-    |mut it| {
-        it.process.as_mut()?.level = Level(Level::OWN.0 - 1);
-        Some(it)
+    |mut handshake| {
+        handshake.process.as_mut()?.level = Level(Level::OWN.0 - 1);
+        Some(handshake)
     },
-    |it| {
+    |handshake| {
         Some(Handshake {
             process: None,
-            ..it
+            ..handshake
         })
     },
-    |it| {
+    |handshake| {
         Some(Handshake {
             history: None,
             process: None,
-            ..it
+            ..handshake
         })
     },
     |_| None,
@@ -67,6 +67,6 @@ fn a_member_among_outdated_peers_follows_none_and_names_the_upgrade_step() {
 fn a_bootstrap_refuses_no_current_peer() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.pass(20 * T);
-    let is_refusal = |it: &Output| matches!(it, Output::Notice(Notice::Dropped { reason, .. }) if *reason == "outdated_peer");
-    assert!(!(hosts.all.values()).any(|it| it.outputs.iter().any(is_refusal)));
+    let is_refusal = |output: &Output| matches!(output, Output::Notice(Notice::Dropped { reason, .. }) if *reason == "outdated_peer");
+    assert!(!(hosts.all.values()).any(|host| host.outputs.iter().any(is_refusal)));
 }

@@ -162,13 +162,18 @@ struct Forger(NodeId, Header);
 
 impl Forger {
     fn of(hosts: &mut Hosts, id: u64) -> Forger {
-        let header = hosts.host(id).outputs.iter().rev().find_map(|it| match it {
-            Output::Send {
-                packet: Packet::Datagram(bytes),
-                ..
-            } => Some(Header::read(bytes)?.0),
-            _ => None,
-        });
+        let header = hosts
+            .host(id)
+            .outputs
+            .iter()
+            .rev()
+            .find_map(|output| match output {
+                Output::Send {
+                    packet: Packet::Datagram(bytes),
+                    ..
+                } => Some(Header::read(bytes)?.0),
+                _ => None,
+            });
         Forger(NodeId(id), header.unwrap())
     }
 
@@ -346,11 +351,11 @@ fn a_read_index_below_the_known_commit_index_releases_no_read() {
     let (now, commit) = (hosts.now, hosts.member(2).state().commit());
     let read = hosts.host(2).member.begin_read(now);
     hosts.pass(STEP);
-    let request = hosts.all[&2].outputs.iter().rev().find_map(|it| {
+    let request = hosts.all[&2].outputs.iter().rev().find_map(|output| {
         let Output::Send {
             packet: Packet::Frame(parts),
             ..
-        } = it
+        } = output
         else {
             return None;
         };

@@ -17,14 +17,17 @@ fn verified<S: crate::Storage>(files: &Files, state: S) -> Result<Verified, Stri
 fn findings(files: &Files, what: &str) -> Result<Vec<Finding>, String> {
     let memory = Memory::with(files.clone());
     let started = open_in(&memory, settings(1, &[1], Start::Restart), Duration::ZERO);
-    let last = started.map(|it| it.member().state().last_log());
+    let last = started.map(|node| node.member().state().last_log());
     let verified = verified(files, Text::default());
     assert_eq!(
-        verified.as_ref().map(|it| it.last).map_err(String::clone),
+        verified
+            .as_ref()
+            .map(|verified| verified.last)
+            .map_err(String::clone),
         last.map_err(|error| error.to_string()),
         "{what}"
     );
-    verified.map(|it| it.findings)
+    verified.map(|verified| verified.findings)
 }
 
 /// The files of node 1 before its first snapshot, and after a restart, a snapshot and a further entry.
@@ -62,7 +65,7 @@ fn every_changed_byte_is_reported_and_refused_exactly_if_a_start_refuses_it() {
         for (name, bytes) in &files {
             for at in 0..used(bytes) {
                 let what = format!("byte {at} of {name}");
-                match findings(&changed(&files, name, |it| it[at] ^= 4), &what) {
+                match findings(&changed(&files, name, |content| content[at] ^= 4), &what) {
                     Ok(findings) => {
                         assert!(!findings.is_empty(), "{what}");
                         survived += 1;
@@ -82,9 +85,10 @@ fn short_missing_and_outdated_files_are_refused_exactly_if_a_start_refuses_them(
     for (name, bytes) in &files {
         let mut without = files.clone();
         without.remove(name);
-        let short = (0..used(bytes)).map(|length| changed(&files, name, |it| it.truncate(length)));
+        let short = (0..used(bytes))
+            .map(|length| changed(&files, name, |content| content.truncate(length)));
         let outdated = early.get(name);
-        let outdated = outdated.map(|old| changed(&files, name, |it| it.clone_from(old)));
+        let outdated = outdated.map(|old| changed(&files, name, |content| content.clone_from(old)));
         for files in short.chain([without]).chain(outdated) {
             if findings(&files, name).is_err() {
                 refused.extend(name.split('/').next());
@@ -111,10 +115,10 @@ fn a_torn_write_is_told_from_damage() {
     open_in(&memory, settings(1, &[1], Start::Restart), Duration::ZERO).unwrap();
     let files = memory.files();
     let end = files[name].len();
-    let torn = changed(&files, name, |it| it.extend([7; 5]));
+    let torn = changed(&files, name, |content| content.extend([7; 5]));
     let expected = Finding::TornWrite(name.into(), end as u64);
     assert_eq!(findings(&torn, "torn"), Ok(vec![expected]));
-    let damaged = changed(&files, name, |it| it[end / 2] ^= 1);
+    let damaged = changed(&files, name, |content| content[end / 2] ^= 1);
     let error = findings(&damaged, "damaged").unwrap_err();
     assert!(error.contains("the log is damaged"), "{error}");
 }
@@ -129,7 +133,7 @@ fn a_directory_without_a_log_is_intact() {
     hosts.pass(T);
     let waiting = hosts.host(1).memory.files();
     assert_eq!(verified(&waiting, Text::default()).unwrap().findings, []);
-    let damaged = changed(&waiting, "founding", |it| it[9] ^= 1);
+    let damaged = changed(&waiting, "founding", |content| content[9] ^= 1);
     assert!(verified(&damaged, Text::default()).is_err());
 }
 
@@ -149,7 +153,7 @@ fn the_state_of_another_application_is_verified_by_its_checksums() {
     let found = verified(&files, Other(Vec::new())).unwrap().findings;
     assert!(matches!(found[..], [Finding::OtherStateMachine(_)]));
     for name in files.keys().filter(|name| name.starts_with("snapshots/")) {
-        let damaged = changed(&files, name, |it| *it.last_mut().unwrap() ^= 1);
+        let damaged = changed(&files, name, |content| *content.last_mut().unwrap() ^= 1);
         assert!(verified(&damaged, Other(Vec::new())).is_err());
     }
 }

@@ -34,7 +34,7 @@ pub(super) enum Drain {
 impl Drain {
     pub(super) fn check(self, cx: &Context) -> Result<(), Violation> {
         ensure(
-            self.deadline().is_none_or(|it| cx.now < it),
+            self.deadline().is_none_or(|deadline| cx.now < deadline),
             "a stop waits for commands only until its deadline",
         )
     }

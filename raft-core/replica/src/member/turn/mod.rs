@@ -193,7 +193,7 @@ impl Member {
             })
         });
         // A disk that is not admitted starts over in term 0, so its stored term would be published only to be taken back.
-        let is_admitted = log.as_ref().is_none_or(|it| it.is_admitted());
+        let is_admitted = log.as_ref().is_none_or(|log| log.is_admitted());
         let published = is_admitted.then_some(state);
         let mut member = Member {
             inbox: Inbox::default(),
@@ -232,7 +232,7 @@ impl Member {
     #[doc(alias = "backpressure")]
     pub fn takes(&self, channel: Channel) -> bool {
         let has_capacity = self.inbox.bytes() < self.cx.settings.limits.backlog;
-        let keeps_up = |it: &Components| it.accepts_streams(&self.cx);
+        let keeps_up = |components: &Components| components.accepts_streams(&self.cx);
         channel == Channel::Datagram || has_capacity && self.components().is_none_or(keeps_up)
     }
 
@@ -284,8 +284,8 @@ impl Member {
     /// A copied directory that still waits does not vote either.
     fn may_campaign(&self) -> bool {
         let cx = &self.cx;
-        let stays_out = |it: &Components| {
-            it.awaits_database(cx) || !cx.leads() && it.should_not_lead(cx, cx.id)
+        let stays_out = |components: &Components| {
+            components.awaits_database(cx) || !cx.leads() && components.should_not_lead(cx, cx.id)
         };
         !self.is_paused
             && self.leadership.is_fit
@@ -295,11 +295,16 @@ impl Member {
     }
 
     fn is_waiting_copy(&self) -> bool {
-        (self.log.as_ref()).is_some_and(|it| it.admission.is_waiting_copy())
+        (self.log.as_ref()).is_some_and(|log| log.admission.is_waiting_copy())
     }
 
     fn has_wrong_state(&self) -> bool {
-        (self.components()).is_some_and(|it| it.comparisons.divergence().refuses_clients(&self.cx))
+        (self.components()).is_some_and(|components| {
+            components
+                .comparisons
+                .divergence()
+                .refuses_clients(&self.cx)
+        })
     }
 
     fn components(&self) -> Option<&Components> {

@@ -293,7 +293,7 @@ impl Member {
             Admin::SetWallClock { unix, at } => cx.set_wall_clock(unix, at),
             Admin::ShutDown(work) => {
                 let book = self.log.as_ref().map(|log| &log.components.book);
-                let to = book.and_then(|it| scaling::successor(cx, it));
+                let to = book.and_then(|addresses| scaling::successor(cx, addresses));
                 transfers::shut_down(cx, leadership, to, work);
                 self.start_drain();
             }
@@ -369,7 +369,7 @@ impl Member {
 /// An old copy of a former only voter can elect itself in the term of the real leader. If the core has followed it, it drops the real
 /// leader's messages for the rest of that term, so the term must end once the copy is silent.
 fn is_from_second_leader(cx: &Context, from: NodeId, message: &Message) -> bool {
-    matches!(message, Message::Heartbeat(it) if it.term == cx.state().current_term())
+    matches!(message, Message::Heartbeat(heartbeat) if heartbeat.term == cx.state().current_term())
         && cx.known_leader().is_none()
         && cx.state().leader().is_some_and(|id| id != from)
         && cx.votes(from) == Some(true)

@@ -101,18 +101,20 @@ impl Comparison {
     pub(crate) fn of(index: LogIndex, responses: &NodeMap<Response>) -> Comparison {
         let count = |matches: &dyn Fn(Fingerprint) -> bool| {
             let all = responses.values().flatten();
-            all.filter(|it| matches(**it)).count()
+            all.filter(|fingerprint| matches(**fingerprint)).count()
         };
-        let judge = |own: Fingerprint| match count(&|it| it.version == own.version) {
+        let judge = |own: Fingerprint| match count(&|fingerprint| {
+            fingerprint.version == own.version
+        }) {
             1 => Compared::Alone,
-            compared if 2 * count(&|it| it == own) > compared => Compared::Equal,
+            compared if 2 * count(&|fingerprint| fingerprint == own) > compared => Compared::Equal,
             _ => Compared::Differs,
         };
         let member = |(id, response): (&NodeId, &Response)| ComparedMember {
             id: *id,
             result: response.map_or_else(|reason| reason, judge),
-            version: response.ok().map(|it| it.version),
-            fingerprint: response.ok().map(|it| it.hash),
+            version: response.ok().map(|fingerprint| fingerprint.version),
+            fingerprint: response.ok().map(|fingerprint| fingerprint.hash),
         };
         let members = responses.iter().map(member).collect();
         Comparison { index, members }
@@ -120,22 +122,30 @@ impl Comparison {
 
     /// The members whose states differ.
     pub fn differing(&self) -> Vec<NodeId> {
-        self.with(Compared::Differs).map(|it| it.id).collect()
+        self.with(Compared::Differs)
+            .map(|member| member.id)
+            .collect()
     }
 
     /// Whether all members were compared with each other, and are equal.
     pub fn is_equal(&self) -> bool {
-        let version = self.members.first().and_then(|it| it.version);
-        let is_equal = |it: &ComparedMember| it.result == Compared::Equal && it.version == version;
+        let version = self.members.first().and_then(|member| member.version);
+        let is_equal =
+            |member: &ComparedMember| member.result == Compared::Equal && member.version == version;
         self.members.iter().all(is_equal)
     }
 
     pub(crate) fn with(&self, result: Compared) -> impl Iterator<Item = &ComparedMember> {
-        self.members.iter().filter(move |it| it.result == result)
+        self.members
+            .iter()
+            .filter(move |member| member.result == result)
     }
 
     pub(crate) fn fingerprints(&self) -> usize {
-        self.members.iter().flat_map(|it| it.fingerprint).count()
+        self.members
+            .iter()
+            .flat_map(|member| member.fingerprint)
+            .count()
     }
 
     /// The members that are equal to a majority of the voters. A smaller group proves nothing, because its members may share a wrong
@@ -143,11 +153,12 @@ impl Comparison {
     pub(crate) fn confirmed(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let is_confirmed = |own: &&ComparedMember| {
             let equal = self.with(Compared::Equal);
-            let equal = equal.filter(|it| it.version == own.version && voters.contains(&it.id));
+            let equal =
+                equal.filter(|member| member.version == own.version && voters.contains(&member.id));
             2 * equal.count() > voters.len()
         };
         let equal = self.with(Compared::Equal);
-        equal.filter(is_confirmed).map(|it| it.id).collect()
+        equal.filter(is_confirmed).map(|member| member.id).collect()
     }
 }
 
@@ -178,7 +189,11 @@ mod tests {
         ];
         for (number, (members, expected)) in cases.into_iter().enumerate() {
             let comparison = compare(members);
-            let results: Vec<_> = comparison.members.iter().map(|it| it.result).collect();
+            let results: Vec<_> = comparison
+                .members
+                .iter()
+                .map(|member| member.result)
+                .collect();
             assert_eq!(results, expected, "{members:?}");
             assert_eq!(comparison.is_equal(), number == 0, "{members:?}");
         }

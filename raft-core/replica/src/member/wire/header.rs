@@ -26,7 +26,7 @@ impl Header {
             &self.cluster_id.to_le_bytes(),
             &self.from.to_le_bytes(),
             &self.to.to_le_bytes(),
-            process.as_ref().map_or(&[], |it| it),
+            process.as_ref().map_or(&[], |bytes| bytes),
             content,
         ]
         .concat()

@@ -38,12 +38,12 @@ impl Serialize for Marks {
         let sets = [&self.read_replicas, &self.extra_nodes, &self.permanent];
         let count = sets
             .iter()
-            .rposition(|it| !it.is_empty())
+            .rposition(|set| !set.is_empty())
             .map_or(0, |last| last + 1);
         let mut tuple = serializer.serialize_tuple(count)?;
         sets.iter()
             .take(count)
-            .try_for_each(|it| tuple.serialize_element(it))?;
+            .try_for_each(|set| tuple.serialize_element(set))?;
         tuple.end()
     }
 }
@@ -163,7 +163,8 @@ impl Incarnations {
             }
         }
         // The survivor of a recovery is a voter, whatever it was before.
-        let mut marks = before.map_or_else(Marks::default, |it| it.marks.clone());
+        let mut marks =
+            before.map_or_else(Marks::default, |incarnations| incarnations.marks.clone());
         let read_replicas = &mut marks.read_replicas;
         read_replicas.retain(|id| members.voters().all(|voter| voter != *id));
         Incarnations {
@@ -181,7 +182,9 @@ impl Incarnations {
         purpose: Purpose,
     ) -> Incarnations {
         let mut incarnations = self.clone();
-        incarnations.all.extend(incarnation.map(|it| (id, it)));
+        incarnations
+            .all
+            .extend(incarnation.map(|incarnation| (id, incarnation)));
         let marks = &mut incarnations.marks;
         marks.read_replicas.remove(&id);
         marks.extra_nodes.remove(&id);

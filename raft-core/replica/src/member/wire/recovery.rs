@@ -39,7 +39,7 @@ impl Recovery {
             former_cluster_ids: Vec::from_iter(is_former.then(|| theirs.effective_cluster_id())),
             ..own.clone()
         });
-        Some(response.encode()).filter(|it| it.len() <= handshake.len())
+        Some(response.encode()).filter(|encoded| encoded.len() <= handshake.len())
     }
 }
 

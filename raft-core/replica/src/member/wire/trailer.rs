@@ -92,10 +92,10 @@ pub(crate) fn decode(datagram: &[u8]) -> Option<(Message, Option<(usize, Trailer
                         (*reading, *assessment) = (Some(first), postcard::from_bytes(rest).ok());
                     }
                 }
-                Trailer::Follower(it) => {
+                Trailer::Follower(report) => {
                     let (health, rest) = postcard::take_from_bytes(appended).unwrap_or_default();
                     let deaf = postcard::from_bytes(rest).unwrap_or_default();
-                    it.election_health = ElectionHealth { deaf, ..health };
+                    report.election_health = ElectionHealth { deaf, ..health };
                 }
                 Trailer::Voter(_) => {}
             }
@@ -121,12 +121,12 @@ impl Trailer {
                 reading: Some(reading),
                 ..
             } => postcard::to_extend(&(self, reading), &mut longer),
-            Trailer::Follower(it) if it.election_health.deaf != 0 => {
-                let health = it.election_health;
+            Trailer::Follower(report) if report.election_health.deaf != 0 => {
+                let health = report.election_health;
                 postcard::to_extend(&(self, health, health.deaf), &mut longer)
             }
-            Trailer::Follower(it) if it.election_health != ElectionHealth::default() => {
-                postcard::to_extend(&(self, it.election_health), &mut longer)
+            Trailer::Follower(report) if report.election_health != ElectionHealth::default() => {
+                postcard::to_extend(&(self, report.election_health), &mut longer)
             }
             _ => postcard::to_extend(&self, &mut longer),
         };

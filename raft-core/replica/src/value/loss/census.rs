@@ -99,7 +99,7 @@ fn add(sum: &mut u64, word: u64) {
 
 impl Counts {
     fn add_number(&mut self, bytes: &[u8]) {
-        for &byte in bytes.iter().filter(|it| **it != 0) {
+        for &byte in bytes.iter().filter(|byte| **byte != 0) {
             self.bytes.0[usize::from(byte)] += 1;
             add(&mut self.numbers, byte.into());
         }
@@ -115,7 +115,7 @@ impl Counts {
     }
 
     fn add_text(&mut self, text: &[u8], place: Range<u64>, names: &Names) {
-        for &byte in text.iter().filter(|it| **it != 0) {
+        for &byte in text.iter().filter(|byte| **byte != 0) {
             self.bytes.0[usize::from(byte)] += 1;
         }
         let hash = hash(text);
@@ -148,22 +148,22 @@ impl Census {
         blank
             .0
             .iter_mut()
-            .for_each(|it| it.counts = Counts::default());
+            .for_each(|field| field.counts = Counts::default());
         let mut counter = Counter::new(blank, names, Some(self), form);
         io::copy(image, &mut counter).map(|_| counter.census)
     }
 
     /// A field and those around it, without the root.
     pub(super) fn lineage(&self, index: usize) -> impl Iterator<Item = usize> {
-        std::iter::successors(Some(index), |it| Some(self.0[*it].parent))
-            .take_while(|it| *it != ROOT)
+        std::iter::successors(Some(index), |index| Some(self.0[*index].parent))
+            .take_while(|index| *index != ROOT)
     }
 
     /// The name for the log, such as `users.email`.
     pub(super) fn path(&self, index: usize) -> String {
         let path = self
             .lineage(index)
-            .filter_map(|it| self.0[it].name.clone())
+            .filter_map(|index| self.0[index].name.clone())
             .reduce(|inner, outer| format!("{outer}.{inner}"));
         path.unwrap_or("self".to_owned())
     }
@@ -171,7 +171,7 @@ impl Census {
     /// The keys of the named fields inside this one.
     pub(super) fn named_keys(&self, index: usize) -> impl Iterator<Item = &u64> {
         let children = self.0[index].children.iter();
-        children.filter_map(|(key, it)| self.0[*it].name.as_ref().and(Some(key)))
+        children.filter_map(|(key, child)| self.0[*child].name.as_ref().and(Some(key)))
     }
 
     /// Whether this field holds structs, and no key in it is data. An empty map may be a cache, unless it is the whole state.
@@ -186,12 +186,16 @@ impl Census {
             return *child;
         }
         // A recursive type would have a field for each of its values. One repetition of a name is no sign of that yet.
-        let namesakes = Vec::from_iter(self.lineage(parent).filter(|it| self.0[*it].key == key));
+        let namesakes = Vec::from_iter(
+            self.lineage(parent)
+                .filter(|ancestor| self.0[*ancestor].key == key),
+        );
         let child = if let [nearest, _, ..] = namesakes[..] {
             nearest
         } else {
-            let name =
-                name.map(|it| String::from_utf8_lossy(&it[..it.len().min(MAX_NAME)]).into_owned());
+            let name = name.map(|name| {
+                String::from_utf8_lossy(&name[..name.len().min(MAX_NAME)]).into_owned()
+            });
             self.0.push(Field {
                 key,
                 name,
@@ -284,7 +288,7 @@ impl<'a> Counter<'a> {
     }
 
     fn count(&mut self, token: Token<'_>, content: u64, Range { start, end }: Range<u64>) {
-        while self.open.pop_if(|it| it.left == 0).is_some() {}
+        while self.open.pop_if(|container| container.left == 0).is_some() {}
         let Some(mut around) = self.open.pop() else {
             return;
         };
@@ -316,7 +320,9 @@ impl<'a> Counter<'a> {
         let is_apart = is_key
             && self.census.1 == Grain::Variants
             && matches!(token, Token::List(_) | Token::Map(_))
-            && self.loaded.is_none_or(|it| around.field < it.0.len());
+            && self
+                .loaded
+                .is_none_or(|census| around.field < census.0.len());
         if is_apart {
             field = self.census.child(around.field, INSIDE_KEYS, None);
         }
@@ -381,7 +387,7 @@ impl Write for Counter<'_> {
             Form::Plain => tokens::plain(rest),
             Form::Tree => tokens::tree(rest),
         } {
-            let [start, end] = [rest, after].map(|it| self.written - it.len() as u64);
+            let [start, end] = [rest, after].map(|bytes| self.written - bytes.len() as u64);
             // A struct gets shorter if it omits a cache, so the keys of a map count instead of its length.
             if !matches!(token, Token::Map(_)) {
                 self.content = mix(self.content, hash(&rest[..rest.len() - after.len()]));

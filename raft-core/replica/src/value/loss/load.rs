@@ -40,7 +40,8 @@ impl InMemory<'_> {
             .or_else(|_| Census::of(self, &names, form, Grain::Fields))?;
         let stored = loaded.of_image(&mut image()?, &names, form)?;
         let both = Comparison::new(&stored, &loaded);
-        let fields = (0..stored.0.len()).filter(|it| !is_declared(&stored.path(*it), dropped));
+        let fields =
+            (0..stored.0.len()).filter(|index| !is_declared(&stored.path(*index), dropped));
         let mut lost = Vec::new();
         let wrong_value = if tally.is_tree {
             SENTINEL_TEXT
@@ -77,19 +78,22 @@ impl InMemory<'_> {
             });
         }
         for (index, place) in fields
-            .filter_map(|it| Some((it, both.unknown_variant(it)?)))
+            .filter_map(|index| Some((index, both.unknown_variant(index)?)))
             .take(MAX_TRIALS)
         {
             // With an alias, any other name is refused, or gives another state. A cache accepts any value.
             let trial = read_with(self.0.decoder(), image, &place, SENTINEL_TEXT)?;
-            if trial.is_some_and(|it| InMemory(&*it).tally(form).is_ok_and(|it| it == own_tally))
-                && !self.accepts(image, &place, SENTINEL_NUMBER)?
+            if trial.is_some_and(|trial| {
+                InMemory(&*trial)
+                    .tally(form)
+                    .is_ok_and(|tally| tally == own_tally)
+            }) && !self.accepts(image, &place, SENTINEL_NUMBER)?
             {
                 lost.push(index);
             }
         }
         Ok(undeclared(
-            lost.into_iter().map(|it| stored.path(it)).collect(),
+            lost.into_iter().map(|index| stored.path(index)).collect(),
             dropped,
         ))
     }
@@ -168,7 +172,7 @@ impl<'a> Comparison<'a> {
             self.loaded
                 .0
                 .get(index)
-                .map_or(&self.nothing, |it| &it.counts),
+                .map_or(&self.nothing, |field| &field.counts),
         )
     }
 
@@ -195,7 +199,7 @@ impl<'a> Comparison<'a> {
             && field
                 .children
                 .values()
-                .any(|it| self.unknown_variant(*it).is_some());
+                .any(|child| self.unknown_variant(*child).is_some());
         self.loaded.is_struct(index)
             && before.maps <= after.maps
             && !has_other_key
@@ -205,7 +209,7 @@ impl<'a> Comparison<'a> {
     /// Such a struct leaves out an empty cache without a trace, which looks like a removed field.
     fn is_flattened(&self, index: usize, names: &Names) -> bool {
         let mut keys = self.loaded.named_keys(index).peekable();
-        keys.peek().is_some() && keys.all(|it| names.flattened.0.contains(it))
+        keys.peek().is_some() && keys.all(|key| names.flattened.0.contains(key))
     }
 
     /// Where the image has a value of this field, if the state may have the field under another name.
@@ -219,7 +223,7 @@ impl<'a> Comparison<'a> {
     fn new_fields(&self, index: usize) -> usize {
         let children = self.loaded.0[index].children.values();
         children
-            .filter(|it| self.counts(**it).0.occurrences == 0)
+            .filter(|child| self.counts(**child).0.occurrences == 0)
             .count()
     }
 
@@ -230,15 +234,17 @@ impl<'a> Comparison<'a> {
             self.loaded.0[index].children.len(),
             &self.stored.0[index].children,
         );
-        let is_name = |it: &str| {
-            it.starts_with(char::is_alphabetic)
-                && it.chars().all(|it| it.is_alphanumeric() || it == '_')
+        let is_name = |text: &str| {
+            text.starts_with(char::is_alphabetic)
+                && text
+                    .chars()
+                    .all(|character| character.is_alphanumeric() || character == '_')
         };
         self.new_fields(index) == known
             && (keys.len() - known > known.max(1)
                 || !keys
                     .values()
-                    .all(|it| self.stored.0[*it].name.as_deref().is_some_and(is_name)))
+                    .all(|child| self.stored.0[*child].name.as_deref().is_some_and(is_name)))
     }
 
     fn is_rounded(&self, index: usize) -> bool {

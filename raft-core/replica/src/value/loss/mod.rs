@@ -133,7 +133,7 @@ impl<'a> InMemory<'a> {
         };
         if !lost.is_empty() {
             let exempt = exempt_fields(image).unwrap_or_default();
-            lost.retain(|it| !exempt.contains(it));
+            lost.retain(|path| !exempt.contains(path));
         }
         lost
     }
@@ -203,7 +203,7 @@ impl Write for Tally {
 fn is_declared(path: &str, dropped: &[&str]) -> bool {
     dropped
         .iter()
-        .any(|it| format!(".{path}.").contains(&format!(".{it}.")))
+        .any(|name| format!(".{path}.").contains(&format!(".{name}.")))
 }
 
 /// Sorts the paths of fields, and removes the declared ones.

@@ -32,7 +32,7 @@ pub(super) fn plain(bytes: &[u8]) -> Option<(Token<'_>, &[u8])> {
         _ if !content.is_empty() => Token::Bytes(content),
         FixArray(_) | Array16 | Array32 => Token::List(number),
         FixMap(_) | Map16 | Map32 => Token::Map(number),
-        FixNeg(it) => Token::Integer(it.into()),
+        FixNeg(number) => Token::Integer(number.into()),
         I8 | I16 | I32 | I64 => {
             let unused_bits = 128 - 8 * (length - 1);
             Token::Integer(i128::from(number) << unused_bits >> unused_bits)

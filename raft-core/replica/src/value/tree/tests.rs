@@ -16,7 +16,7 @@ fn sample() -> Tree {
             Tree::I64(-(size as i64).pow(2)),
             Tree::I64(size as i64),
             Tree::Text("x".repeat(size)),
-            Tree::Bytes((0..size).map(|it| it as u8).collect()),
+            Tree::Bytes((0..size).map(|byte| byte as u8).collect()),
             Tree::List(vec![Tree::Unit; size]),
         ])
     };

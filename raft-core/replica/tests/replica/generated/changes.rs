@@ -51,8 +51,8 @@ impl Step {
 impl Type {
     fn parts(&mut self) -> Vec<(Step, &mut Type)> {
         match self {
-            Type::Option(it) => vec![(Step::Some, it)],
-            Type::List(it) | Type::Set(it) => vec![(Step::Item, it)],
+            Type::Option(inner) => vec![(Step::Some, inner)],
+            Type::List(inner) | Type::Set(inner) => vec![(Step::Item, inner)],
             Type::Tuple(all) => (0..).map(Step::Element).zip(all).collect(),
             Type::Map(both) => [Step::Key, Step::Value]
                 .into_iter()
@@ -60,12 +60,11 @@ impl Type {
                 .collect(),
             Type::Struct(all) => Vec::from_iter(
                 all.iter_mut()
-                    .map(|it| (Step::Field(it.name), &mut it.content)),
+                    .map(|field| (Step::Field(field.name), &mut field.content)),
             ),
-            Type::Enum(all, _) => Vec::from_iter(
-                all.iter_mut()
-                    .filter_map(|it| Some((Step::Variant(it.name), it.content.as_mut()?))),
-            ),
+            Type::Enum(all, _) => Vec::from_iter(all.iter_mut().filter_map(|variant| {
+                Some((Step::Variant(variant.name), variant.content.as_mut()?))
+            })),
             _ => Vec::new(),
         }
     }
@@ -74,14 +73,22 @@ impl Type {
     fn paths(&mut self) -> Vec<Vec<Step>> {
         let mut paths = vec![Vec::new()];
         for (step, part) in self.parts() {
-            paths.extend(part.paths().iter().map(|it| [&[step], &it[..]].concat()));
+            paths.extend(
+                part.paths()
+                    .iter()
+                    .map(|rest| [&[step], &rest[..]].concat()),
+            );
         }
         paths
     }
 
     fn at(&mut self, path: &[Step]) -> &mut Type {
-        path.iter().fold(self, |it, step| {
-            it.parts().into_iter().find(|it| it.0 == *step).unwrap().1
+        path.iter().fold(self, |ty, step| {
+            ty.parts()
+                .into_iter()
+                .find(|part| part.0 == *step)
+                .unwrap()
+                .1
         })
     }
 
@@ -89,7 +96,7 @@ impl Type {
     fn count(&mut self, matches: impl Fn(&Type) -> bool) -> usize {
         self.paths()
             .iter()
-            .filter(|it| matches(self.at(it)))
+            .filter(|path| matches(self.at(path)))
             .count()
     }
 
@@ -98,43 +105,46 @@ impl Type {
     }
 
     pub(super) fn contains_cache(&mut self) -> bool {
-        self.contains(|it| it.has_cache(None))
+        self.contains(|ty| ty.has_cache(None))
     }
 
     /// Whether the checks may count a cache together with other values, as the documentation of `DROPPED` says.
     pub(super) fn has_ambiguous_cache(&mut self, value: &Value) -> bool {
         let has_namesake = draw::FIELDS.into_iter().any(|name| {
             let has_field =
-                |it: &Type| matches!(it, Type::Struct(all) if all.iter().any(|it| it.name == name));
-            self.contains(|it| it.has_cache(Some(name)))
+                |ty: &Type| matches!(ty, Type::Struct(all) if all.iter().any(|ty| ty.name == name));
+            self.contains(|ty| ty.has_cache(Some(name)))
                 && (self.count(has_field) > 1 || value.has_key(name))
         });
         has_namesake
             || self.paths().iter().any(|path| {
                 let around = path
                     .iter()
-                    .filter(|it| matches!(it, Step::Value | Step::Variant(_)));
+                    .filter(|step| matches!(step, Step::Value | Step::Variant(_)));
                 around.count() > 1 && self.at(path).has_cache(None)
             })
     }
 
     fn has_cache(&self, field: Option<Name>) -> bool {
-        matches!(self, Type::Struct(all) if all.iter().any(|it| it.is_cache && field.is_none_or(|name| it.name == name)))
+        matches!(self, Type::Struct(all) if all.iter().any(|own| own.is_cache && field.is_none_or(|name| own.name == name)))
     }
 }
 
 impl Value {
     fn parts(&self) -> Vec<(Step, &Value)> {
         match self {
-            Value::Option(Some(it)) => vec![(Step::Some, it)],
-            Value::List(all) => all.iter().map(|it| (Step::Item, it)).collect(),
+            Value::Option(Some(inner)) => vec![(Step::Some, inner)],
+            Value::List(all) => all.iter().map(|value| (Step::Item, value)).collect(),
             Value::Tuple(all) => (0..).map(Step::Element).zip(all).collect(),
             Value::Map(all) => Vec::from_iter(
                 all.iter()
-                    .flat_map(|it| [Step::Key, Step::Value].into_iter().zip(it)),
+                    .flat_map(|entry| [Step::Key, Step::Value].into_iter().zip(entry)),
             ),
-            Value::Struct(all) => all.iter().map(|it| (Step::Field(it.0), &it.1)).collect(),
-            Value::Variant(name, Some(it)) => vec![(Step::Variant(name), it)],
+            Value::Struct(all) => all
+                .iter()
+                .map(|field| (Step::Field(field.0), &field.1))
+                .collect(),
+            Value::Variant(name, Some(inner)) => vec![(Step::Variant(name), inner)],
             _ => Vec::new(),
         }
     }
@@ -142,7 +152,10 @@ impl Value {
     fn at(&self, path: &[Step]) -> Vec<&Value> {
         path.iter().fold(vec![self], |values, step| {
             let parts = values.into_iter().flat_map(Value::parts);
-            parts.filter(|it| it.0 == *step).map(|it| it.1).collect()
+            parts
+                .filter(|part| part.0 == *step)
+                .map(|part| part.1)
+                .collect()
         })
     }
 
@@ -157,13 +170,14 @@ impl Value {
     fn has_data(&self, counts_letters: bool) -> bool {
         let counts = |byte: u8| byte != 0 && (counts_letters || !byte.is_ascii_alphabetic());
         match self {
-            Value::Integer(it) => it.to_le_bytes().into_iter().any(counts),
-            Value::F32(it) => *it != 0.,
-            Value::F64(it) => *it != 0.,
-            Value::Text(it) => it.bytes().any(counts),
-            Value::Address(it) => !it.is_unspecified(),
+            Value::Integer(number) => number.to_le_bytes().into_iter().any(counts),
+            Value::F32(number) => *number != 0.,
+            Value::F64(number) => *number != 0.,
+            Value::Text(text) => text.bytes().any(counts),
+            Value::Address(address) => !address.is_unspecified(),
             Value::Variant(_, None) => counts_letters,
-            _ => (self.parts().iter()).any(|it| it.0 != Step::Key && it.1.has_data(counts_letters)),
+            _ => (self.parts().iter())
+                .any(|part| part.0 != Step::Key && part.1.has_data(counts_letters)),
         }
     }
 }
@@ -227,7 +241,7 @@ impl Change {
                 return Some(None);
             }
             let lost = self.apply(random, new.at(&path), value.at(&path));
-            Some(lost.map(|it| (path, it)))
+            Some(lost.map(|lost| (path, lost)))
         })
         .flatten()
         .next()?;
@@ -249,12 +263,12 @@ impl Change {
             }
             (Change::ReorderFields, Type::Struct(all)) => all.reverse(),
             (Change::AliasField, Type::Struct(all)) => {
-                let it = Some(pick(random, all)).filter(|it| !it.is_cache)?;
-                it.alias = Some(std::mem::replace(&mut it.name, NEW_FIELD));
+                let field = Some(pick(random, all)).filter(|field| !field.is_cache)?;
+                field.alias = Some(std::mem::replace(&mut field.name, NEW_FIELD));
             }
             (Change::AliasVariant, Type::Enum(all, _)) => {
-                let it = pick(random, all);
-                it.alias = Some(std::mem::replace(&mut it.name, NEW_VARIANT));
+                let variant = pick(random, all);
+                variant.alias = Some(std::mem::replace(&mut variant.name, NEW_VARIANT));
             }
             (Change::SkipDeserializing, Type::Struct(all)) => pick(random, all).is_cache = true,
             (Change::MakeOptional, Type::Option(_) | Type::Json) => return None,
@@ -266,7 +280,7 @@ impl Change {
                 field = Some(old.name);
                 stored = stored
                     .iter()
-                    .flat_map(|it| it.at(&[Step::Field(old.name)]))
+                    .flat_map(|value| value.at(&[Step::Field(old.name)]))
                     .collect();
                 let content = match self {
                     Change::RenameField => Some(old.content),
@@ -278,14 +292,16 @@ impl Change {
                 }
             }
             (Change::RemoveVariant, Type::Enum(all, CatchAll::Other | CatchAll::Text)) => {
-                let at = (1..all.len()).find(|it| all[*it].content.is_none())?;
+                let at = (1..all.len()).find(|index| all[*index].content.is_none())?;
                 let removed = Value::Variant(all.remove(at).name, None);
                 // An untagged text keeps the name.
-                stored.retain(|it| **it == removed && matches!(of, Type::Enum(_, CatchAll::Other)));
+                stored.retain(|value| {
+                    **value == removed && matches!(of, Type::Enum(_, CatchAll::Other))
+                });
             }
             (Change::NarrowFloat, Type::F64) => {
                 *of = Type::F32;
-                stored.retain(|it| matches!(it, Value::F64(it) if f64::from(*it as f32) != *it));
+                stored.retain(|value| matches!(value, Value::F64(value) if f64::from(*value as f32) != *value));
             }
             (Change::ListToSet, Type::List(item)) => {
                 *of = Type::Set(item.clone());
@@ -327,22 +343,25 @@ impl Change {
         // A new field or a cache may have a variant as its default.
         let has_defaults =
             matches!(self, Change::RenameField | Change::MoveField) || old.contains_cache();
-        let is_empty = !lost.values.iter().any(|it| it.has_data(!has_defaults));
+        let is_empty = !lost
+            .values
+            .iter()
+            .any(|value| value.has_data(!has_defaults));
         let fields = match old.at(path) {
             Type::Struct(all) => &all[..],
             _ => &[],
         };
         let is_only_field = self == Change::RemoveField && fields.len() == 1;
-        let is_beside_cache = fields.iter().any(|it| {
-            it.is_cache
-                && it
+        let is_beside_cache = fields.iter().any(|field| {
+            field.is_cache
+                && field
                     .content
                     .clone()
-                    .contains(|it| matches!(it, Type::Enum(..)))
+                    .contains(|ty| matches!(ty, Type::Enum(..)))
         });
-        let has_variant = |it: &Type| matches!(it, Type::Enum(all, _) if all.iter().any(|it| *lost.values[0] == Value::Variant(it.name, None)));
+        let has_variant = |ty: &Type| matches!(ty, Type::Enum(all, _) if all.iter().any(|ty| *lost.values[0] == Value::Variant(ty.name, None)));
         let is_shared_variant = self == Change::RemoveVariant && old.count(has_variant) > 1;
-        let around = path.iter().rfind(|it| **it != Step::Some);
+        let around = path.iter().rfind(|step| **step != Step::Some);
         let is_inner_list =
             self == Change::ListToSet && matches!(around, Some(Step::Item | Step::Element(_)));
         let whole = lost.path_from(path);
@@ -363,9 +382,9 @@ fn is_in_mixed_tuple(old: &mut Type, path: &[Step], at: usize) -> bool {
         return false;
     };
     let other = old.at(&path[..at]).at(&[Step::Element(1 - own)]);
-    let next = path[at..].iter().find(|it| it.is_counted_apart());
-    next.is_none_or(|next| other.paths().iter().any(|it| it.contains(next)))
-        || other.contains(|it| matches!(it, Type::Map(_) | Type::Json))
+    let next = path[at..].iter().find(|step| step.is_counted_apart());
+    next.is_none_or(|next| other.paths().iter().any(|steps| steps.contains(next)))
+        || other.contains(|ty| matches!(ty, Type::Map(_) | Type::Json))
 }
 
 /// Whether this step of the path repeats an earlier one, and occurs a third time inside its type.
@@ -373,8 +392,8 @@ fn looks_recursive(old: &mut Type, path: &[Step], at: usize) -> bool {
     let (step, inside) = (path[at], old.at(&path[..=at]));
     step.is_counted_apart()
         && path[..at].contains(&step)
-        && (inside.paths().iter().any(|it| it.contains(&step))
-            || inside.contains(|it| matches!(it, Type::Json)))
+        && (inside.paths().iter().any(|steps| steps.contains(&step))
+            || inside.contains(|ty| matches!(ty, Type::Json)))
 }
 
 fn pick<'a, T>(random: &mut Gen, all: &'a mut [T]) -> &'a mut T {
@@ -384,10 +403,10 @@ fn pick<'a, T>(random: &mut Gen, all: &'a mut [T]) -> &'a mut T {
 /// The items that a set would drop.
 fn duplicates(list: &Value) -> Vec<&Value> {
     let items = list.at(&[Step::Item]);
-    let unique = without_duplicates(items.clone(), |it| it);
+    let unique = without_duplicates(items.clone(), |value| value);
     Vec::from_iter(
         items
             .into_iter()
-            .filter(|item| !unique.iter().any(|it| std::ptr::eq(*it, *item))),
+            .filter(|item| !unique.iter().any(|value| std::ptr::eq(*value, *item))),
     )
 }

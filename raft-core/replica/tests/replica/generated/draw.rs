@@ -85,7 +85,7 @@ pub(super) fn schema(random: &mut Gen, depth: usize) -> Type {
                 0 => Type::Struct(
                     names(random, 1, &FIELDS)
                         .into_iter()
-                        .map(|it| field(it, schema(random, 0)))
+                        .map(|name| field(name, schema(random, 0)))
                         .collect(),
                 ),
                 1 => enumeration(random, 0),
@@ -124,27 +124,27 @@ pub(super) fn value(random: &mut Gen, of: &Type) -> Value {
             3 | 4 => value(random, &Type::Integer),
             _ => value(random, &Type::Text),
         },
-        Type::Option(it) => Value::Option((least > 0).then(|| value(random, it).into())),
+        Type::Option(inner) => Value::Option((least > 0).then(|| value(random, inner).into())),
         Type::List(item) | Type::Set(item) => {
             let mut items = several(random, least, |random| value(random, item));
             items.extend(items.first().cloned().filter(|_| below(random, 3) == 0));
             Value::List(items)
         }
-        Type::Tuple(all) => Value::Tuple(all.iter().map(|it| value(random, it)).collect()),
+        Type::Tuple(all) => Value::Tuple(all.iter().map(|ty| value(random, ty)).collect()),
         Type::Map(both) => {
             let entries = several(random, least, |random| {
-                both.each_ref().map(|it| value(random, it))
+                both.each_ref().map(|ty| value(random, ty))
             });
-            Value::Map(without_duplicates(entries, |it| &it[0]))
+            Value::Map(without_duplicates(entries, |entry| &entry[0]))
         }
         Type::Struct(fields) => Value::Struct(Vec::from_iter(
             fields
                 .iter()
-                .map(|it| (it.name, value(random, &it.content))),
+                .map(|field| (field.name, value(random, &field.content))),
         )),
         Type::Enum(variants, _) => {
             let Variant { name, content, .. } = random.choose(variants).unwrap();
-            Value::Variant(name, content.as_ref().map(|it| value(random, it).into()))
+            Value::Variant(name, content.as_ref().map(|ty| value(random, ty).into()))
         }
     }
 }

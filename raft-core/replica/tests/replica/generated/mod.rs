@@ -65,7 +65,8 @@ fn is_judged_correctly(case: Case) -> TestResult {
     let (old, mut image) = (Replica::open(case.value.clone()).unwrap(), Vec::new());
     // A cache with a namesake may not be stored, and a new one in the tree form is not recognized.
     if old.backup(None).unwrap()(&mut image).is_err()
-        || image.windows(5).any(|it| it == b"\x81\xa3Map") && case.new.clone().contains_cache()
+        || image.windows(5).any(|window| window == b"\x81\xa3Map")
+            && case.new.clone().contains_cache()
     {
         return TestResult::discard();
     }
@@ -78,14 +79,18 @@ fn is_judged_correctly(case: Case) -> TestResult {
         Expected::Quiet if case.new.clone().has_ambiguous_cache(&case.value) => {
             "false alarm about a cache"
         }
-        Expected::Reported(field) if lost.iter().any(|it| it.split('.').any(|it| it == field)) => {
+        Expected::Reported(field)
+            if lost
+                .iter()
+                .any(|path| path.split('.').any(|part| part == field)) =>
+        {
             "reported"
         }
         Expected::MayBeMissed if lost.is_empty() => "missed",
         Expected::MayBeMissed => "reported although it may be missed",
         _ => return TestResult::error(format!("{lost:?} in {case:?}")),
     };
-    COUNTS.with_borrow_mut(|it| *it.entry((case.change, outcome)).or_default() += 1);
+    COUNTS.with_borrow_mut(|counts| *counts.entry((case.change, outcome)).or_default() += 1);
     TestResult::passed()
 }
 

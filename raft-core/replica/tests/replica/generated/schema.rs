@@ -110,13 +110,13 @@ fn defaults(fields: &[Field]) -> Vec<(Name, Value)> {
     Vec::from_iter(
         fields
             .iter()
-            .map(|it| (it.name, it.content.default_value())),
+            .map(|field| (field.name, field.content.default_value())),
     )
 }
 
 pub(super) fn without_duplicates<T>(all: Vec<T>, key: impl Fn(&T) -> &Value) -> Vec<T> {
     all.into_iter().fold(Vec::new(), |mut unique, item| {
-        if unique.iter().all(|it| key(it) != key(&item)) {
+        if unique.iter().all(|other| key(other) != key(&item)) {
             unique.push(item);
         }
         unique
@@ -126,34 +126,37 @@ pub(super) fn without_duplicates<T>(all: Vec<T>, key: impl Fn(&T) -> &Value) -> 
 impl Serialize for Value {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self {
-            Value::Integer(it) => it.serialize(to),
-            Value::F32(it) => it.serialize(to),
-            Value::F64(it) => it.serialize(to),
-            Value::Text(it) => it.serialize(to),
-            Value::Address(it) => it.serialize(to),
+            Value::Integer(number) => number.serialize(to),
+            Value::F32(number) => number.serialize(to),
+            Value::F64(number) => number.serialize(to),
+            Value::Text(text) => text.serialize(to),
+            Value::Address(address) => address.serialize(to),
             Value::Unit => to.serialize_unit(),
-            Value::Option(it) => it.serialize(to),
-            Value::List(it) => it.serialize(to),
+            Value::Option(inner) => inner.serialize(to),
+            Value::List(items) => items.serialize(to),
             Value::Tuple(all) => {
                 let mut tuple = to.serialize_tuple(all.len())?;
-                all.iter().try_for_each(|it| tuple.serialize_element(it))?;
+                all.iter()
+                    .try_for_each(|value| tuple.serialize_element(value))?;
                 tuple.end()
             }
             Value::Map(all) => to.collect_map(all.iter().map(|[key, value]| (key, value))),
             Value::Struct(all) => {
                 let mut fields = to.serialize_struct("Struct", all.len())?;
-                (all.iter()).try_for_each(|(name, it)| fields.serialize_field(name, it))?;
+                (all.iter()).try_for_each(|(name, value)| fields.serialize_field(name, value))?;
                 fields.end()
             }
             Value::Variant(name, None) => to.serialize_unit_variant("Enum", 0, name),
-            Value::Variant(name, Some(it)) => to.serialize_newtype_variant("Enum", 0, name, it),
+            Value::Variant(name, Some(inner)) => {
+                to.serialize_newtype_variant("Enum", 0, name, inner)
+            }
         }
     }
 }
 
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Value, D::Error> {
-        SCHEMA.with_borrow(|it| it.deserialize(from))
+        SCHEMA.with_borrow(|ty| ty.deserialize(from))
     }
 }
 
@@ -221,7 +224,7 @@ impl<'de> Visitor<'de> for &Type {
 
     fn visit_some<D: Deserializer<'de>>(self, from: D) -> Result<Value, D::Error> {
         match self {
-            Type::Option(it) => Ok(Value::Option(Some(it.deserialize(from)?.into()))),
+            Type::Option(inner) => Ok(Value::Option(Some(inner.deserialize(from)?.into()))),
             _ => Err(wrong_type()),
         }
     }
@@ -234,9 +237,9 @@ impl<'de> Visitor<'de> for &Type {
         match self {
             Type::Json => items(self).map(Value::List),
             Type::List(item) => items(item).map(Value::List),
-            Type::Set(item) => Ok(Value::List(without_duplicates(items(item)?, |it| it))),
+            Type::Set(item) => Ok(Value::List(without_duplicates(items(item)?, |value| value))),
             Type::Tuple(all) => {
-                let next = |it| from.next_element_seed(it)?.ok_or_else(wrong_type);
+                let next = |ty| from.next_element_seed(ty)?.ok_or_else(wrong_type);
                 all.iter()
                     .map(next)
                     .collect::<Result<_, _>>()
@@ -245,7 +248,11 @@ impl<'de> Visitor<'de> for &Type {
             // Derived code also reads a struct from a list.
             Type::Struct(fields) => {
                 let mut values = defaults(fields);
-                for (field, value) in fields.iter().zip(&mut values).filter(|it| !it.0.is_cache) {
+                for (field, value) in fields
+                    .iter()
+                    .zip(&mut values)
+                    .filter(|pair| !pair.0.is_cache)
+                {
                     if let Some(read) = from.next_element_seed(&field.content)? {
                         value.1 = read;
                     }
@@ -263,8 +270,9 @@ impl<'de> Visitor<'de> for &Type {
             Type::Struct(fields) => {
                 let mut values = defaults(fields);
                 while let Some(key) = from.next_key::<String>()? {
-                    let reads =
-                        |it: &Field| !it.is_cache && (it.name == key || it.alias == Some(&key));
+                    let reads = |field: &Field| {
+                        !field.is_cache && (field.name == key || field.alias == Some(&key))
+                    };
                     match fields.iter().position(reads) {
                         Some(at) => values[at].1 = from.next_value_seed(&fields[at].content)?,
                         None => _ = from.next_value::<IgnoredAny>()?,
@@ -280,7 +288,7 @@ impl<'de> Visitor<'de> for &Type {
         }
         Ok(Value::Map(without_duplicates(
             entries,
-            |it: &[Value; 2]| &it[0],
+            |entry: &[Value; 2]| &entry[0],
         )))
     }
 
@@ -289,7 +297,8 @@ impl<'de> Visitor<'de> for &Type {
             return Err(wrong_type());
         };
         let (name, from) = from.variant::<String>()?;
-        let variant = (variants.iter()).find(|it| it.name == name || it.alias == Some(&name));
+        let variant =
+            (variants.iter()).find(|variant| variant.name == name || variant.alias == Some(&name));
         let value = match (variant, catch_all) {
             (
                 Some(Variant {

@@ -85,14 +85,14 @@ fn explain(error: AskError) -> Failure {
 /// A state that has spread from an outvoted member looks like that of a majority, so the member that differs may be the last correct one.
 fn doubts(comparison: &Comparison, reported: &[NodeId]) -> String {
     let doubtful = (comparison.members.iter())
-        .filter(|it| it.result == Compared::Equal && reported.contains(&it.id))
+        .filter(|member| member.result == Compared::Equal && reported.contains(&member.id))
         .filter(|_| !comparison.differing().is_empty());
     let line = |id| {
         format!(
             "warning: node {id} is still reported as differing, and may have a copy of a wrong state: check the data before you replace any member\n"
         )
     };
-    doubtful.map(|it| line(it.id)).collect()
+    doubtful.map(|member| line(member.id)).collect()
 }
 
 fn describe(comparison: &Comparison) -> String {

@@ -231,12 +231,12 @@ impl Change {
         let resolved = Vec::from_iter(address.to_socket_addrs().into_iter().flatten());
         let socket_of = |id| match id == status.node_id {
             true => Some(status.listen),
-            false => status.peers.iter().find(|it| it.id == id)?.address,
+            false => status.peers.iter().find(|peer| peer.id == id)?.address,
         };
         for member in status.log.iter().flat_map(|log| &log.members) {
             let id = member.id;
             let is_there = member.address.as_deref() == Some(address)
-                || socket_of(id).is_some_and(|it| resolved.contains(&it));
+                || socket_of(id).is_some_and(|address| resolved.contains(&address));
             if !is_there || involved.contains(&id) {
                 continue;
             }
@@ -286,8 +286,8 @@ impl Change {
             if deadline.is_some_and(|at| at <= Instant::now()) {
                 // The member knows what it waits for, but often not why.
                 let survey = Survey::take(&state_dir, None).ok();
-                let state =
-                    survey.map(|it| format!(" (cluster: {})", it.findings().verdict().text));
+                let state = survey
+                    .map(|survey| format!(" (cluster: {})", survey.findings().verdict().text));
                 let error = format!("timeout: {latest}{}", state.unwrap_or_default());
                 return Err(Failure::new(error, TIMED_OUT));
             }

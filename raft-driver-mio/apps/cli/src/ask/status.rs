@@ -135,7 +135,7 @@ fn exit_status(status: &Status, all: bool) -> u8 {
     let is_unhealthy = status.log.as_ref().is_some_and(|log| {
         let has_trouble = !log.lost.is_empty()
             || !log.excluded.is_empty()
-            || log.members.iter().any(|it| it.trouble.is_some());
+            || log.members.iter().any(|status| status.trouble.is_some());
         log.cannot_commit.is_some() || log.waits_for.is_some() || all && has_trouble
     });
     match status.leader {
@@ -169,8 +169,11 @@ fn describe(status: &Status) -> String {
         if log.rehearsal {
             text += "  this cluster is a rehearsal, which was made from a copy\n";
         }
-        let own = log.members.iter().find(|it| it.id == status.node_id);
-        if own.is_some_and(|it| it.learner) {
+        let own = log
+            .members
+            .iter()
+            .find(|member| member.id == status.node_id);
+        if own.is_some_and(|status| status.learner) {
             text += "  this node is a read replica\n";
         }
         if let Some(sentence) = &log.waits_for {
@@ -206,11 +209,15 @@ fn describe(status: &Status) -> String {
     if let Some(seconds) = status.needed_election_timeout_seconds {
         text += &format!("  {}\n", verdict::describe_slow_links(seconds));
     }
-    for condition in status.conditions.iter().filter(|it| !DETAILED.contains(it)) {
+    for condition in status
+        .conditions
+        .iter()
+        .filter(|condition| !DETAILED.contains(condition))
+    {
         text += &format!("  this node {condition}\n");
     }
     let dropped = status.dropped.iter();
-    for (reason, count) in dropped.filter(|(it, _)| !NORMAL_DROPS.contains(&it.as_str())) {
+    for (reason, count) in dropped.filter(|(reason, _)| !NORMAL_DROPS.contains(&reason.as_str())) {
         text += &format!("  dropped {reason}: {count} since the start (see the log)\n");
     }
     text
@@ -256,7 +263,8 @@ fn describe_peers(status: &Status) -> String {
 fn describe_strangers(survey: &Survey) -> String {
     let (peers, findings) = (survey.status.peers.iter(), survey.findings());
     let strangers = peers.filter(|peer| findings.ids().all(|id| id != peer.id));
-    let describe = |it: &PeerStatus| format!("  node {} at {}: not a member\n", it.id, it.name);
+    let describe =
+        |peer: &PeerStatus| format!("  node {} at {}: not a member\n", peer.id, peer.name);
     strangers.map(describe).collect()
 }
 

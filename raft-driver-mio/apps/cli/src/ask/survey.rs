@@ -55,12 +55,17 @@ impl Survey {
             let mut status = client::status_within(state_dir, own_timeout)?;
             for peer in &mut status.peers {
                 let reported = peer.reported.take();
-                peer.reported = reported.filter(|it| it.age_seconds <= waited.as_secs_f64());
+                peer.reported =
+                    reported.filter(|status| status.age_seconds <= waited.as_secs_f64());
             }
             let mut survey = Survey { status, goal };
             goal = survey.findings().next_goal();
             survey.goal = goal;
-            let all = survey.status.peers.iter().all(|it| it.reported.is_some());
+            let all = survey
+                .status
+                .peers
+                .iter()
+                .all(|peer| peer.reported.is_some());
             let is_settled = waited >= PEERS_TIMEOUT || survey.findings().is_settled();
             if all && is_settled || waited >= timeout.unwrap_or(PEERS_TIMEOUT) {
                 return Ok(survey);

@@ -147,15 +147,17 @@ fn request_transfer(
 /// The paused voters among the possible successors, unless another of those has reported that it may lead.
 fn paused_successors(survey: &verdict::Survey<'_>, to: Option<NodeId>) -> Vec<NodeId> {
     let is_candidate = |id: &NodeId| {
-        let votes = survey.member(*id).is_none_or(|it| it.votes);
+        let votes = survey.member(*id).is_none_or(|status| status.votes);
         votes && *id != survey.node && to.is_none_or(|to| to == *id)
     };
     let candidates = survey.ids().filter(is_candidate);
     let reports = Vec::from_iter(candidates.filter_map(|id| Some((id, survey.report(id)?))));
-    if reports.iter().any(|(_, it)| it.may_lead) {
+    if reports.iter().any(|(_, report)| report.may_lead) {
         return Vec::new();
     }
-    let paused = reports.iter().filter(|(_, it)| it.paused && !it.witness);
+    let paused = reports
+        .iter()
+        .filter(|(_, report)| report.paused && !report.witness);
     paused.map(|(id, _)| *id).collect()
 }
 
@@ -191,7 +193,7 @@ mod tests {
             commit: None,
         };
         let reports = ['+'].into_iter().chain(others.chars());
-        let reports = reports.map(|it| (it != '-').then(|| report(it)));
+        let reports = reports.map(|character| (character != '-').then(|| report(character)));
         let survey = verdict::Survey {
             node: NodeId(1),
             log: None,
@@ -200,7 +202,7 @@ mod tests {
             goal: None,
         };
         let paused = paused_successors(&survey, to.map(NodeId));
-        paused.iter().map(|it| it.0).collect()
+        paused.iter().map(|id| id.0).collect()
     }
 
     #[test]

@@ -125,7 +125,7 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
                     latest = Some(
                         describe(&change)
                             + &obstacle(&change, args)
-                                .map_or(String::new(), |it| format!("; {it}")),
+                                .map_or(String::new(), |obstacle| format!("; {obstacle}")),
                     );
                     // A watch does not report log progress, so poll by reconnecting.
                     if args.ready {
@@ -180,9 +180,12 @@ fn obstacle(status: &Status, args: &WaitArgs) -> Option<String> {
     let removed = log
         .removed
         .then(|| "it was removed from the cluster".to_owned());
-    let own = log.members.iter().find(|it| it.id == status.node_id);
+    let own = log
+        .members
+        .iter()
+        .find(|member| member.id == status.node_id);
     let lag = own
-        .and_then(|it| it.lacks)
+        .and_then(|status| status.lacks)
         .filter(|lag| *lag > 0 && args.ready);
     let silent = (2 * status.voters_reachable <= status.voters && status.voters > 0).then(|| {
         format!(

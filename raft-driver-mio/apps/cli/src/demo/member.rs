@@ -31,7 +31,7 @@ pub(super) fn run(dir: &Path, numbers: &[String]) -> Result<()> {
     }
     let numbers: Vec<u16> = numbers
         .iter()
-        .map(|it| it.parse())
+        .map(|number| number.parse())
         .collect::<std::result::Result<_, _>>()?;
     let found = numbers
         .split_first()

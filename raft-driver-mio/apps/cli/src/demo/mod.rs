@@ -82,7 +82,7 @@ impl Demo {
         thread::spawn(move || {
             signals
                 .forever()
-                .try_for_each(|it| sent.send(Event::Signal(it)))
+                .try_for_each(|signal| sent.send(Event::Signal(signal)))
         });
         let dir = tempfile::Builder::new().prefix("raft-demo-").tempdir();
         let dir = dir.map_err(|error| format!("{error}: set TMPDIR to a directory that exists"))?;

@@ -48,7 +48,7 @@ fn limit(dir: &Path) -> Option<f64> {
     let read = |name| fs::read_to_string(dir.join(name)).ok();
     let v1 = || Some(read("cpu.cfs_quota_us")? + &read("cpu.cfs_period_us")?);
     let text = read("cpu.max").or_else(v1)?;
-    let mut numbers = text.split_whitespace().map(|it| it.parse::<u64>().ok());
+    let mut numbers = text.split_whitespace().map(|word| word.parse::<u64>().ok());
     let (quota, period) = (numbers.next()??, numbers.next()??);
     Some(quota as f64 / period as f64)
 }

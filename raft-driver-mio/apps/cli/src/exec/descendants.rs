@@ -192,7 +192,10 @@ pub(super) fn descends_from(pid: Pid, ancestor: Pid) -> io::Result<bool> {
 /// Finds the children by scanning all of /proc.
 fn children_among_all() -> io::Result<Vec<Pid>> {
     let (me, all) = (getpid(), all_processes()?.into_iter());
-    Ok(all.filter(|it| it.parent == me).map(|it| it.pid).collect())
+    Ok(all
+        .filter(|process| process.parent == me)
+        .map(|process| process.pid)
+        .collect())
 }
 
 /// All descendants of a process.

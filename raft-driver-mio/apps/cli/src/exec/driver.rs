@@ -149,19 +149,23 @@ impl Driver {
         let lease = self.handle.wait_lease(None, Duration::ZERO);
         let active = self.handle.active().map(|(term, _)| term);
         // The child's environment comes from the status, which lags behind the lease.
-        let confirmed = status.leadership.filter(|it| it.confirmed);
+        let confirmed = status.leadership.filter(|leadership| leadership.confirmed);
         Observation {
             now,
             lease: lease.filter(|(_, until)| now < *until),
-            active: active.filter(|term| confirmed.is_some_and(|it| it.term == *term)),
-            may_start: status.leadership.map(|it| it.may_start),
+            active: active
+                .filter(|term| confirmed.is_some_and(|leadership| leadership.term == *term)),
+            may_start: status.leadership.map(|leadership| leadership.may_start),
             handing_over: status.handing_over,
             permit,
             hold: Hold::of_program(&status),
             voters: status.voters,
             has_stopped: status.stopped,
             is_unhealthy: self.health.as_ref().is_some_and(Health::has_failed),
-            never_passed: self.health.as_ref().is_some_and(|it| !it.has_passed),
+            never_passed: self
+                .health
+                .as_ref()
+                .is_some_and(|health| !health.has_passed),
         }
     }
 
@@ -241,7 +245,7 @@ impl Driver {
 
     fn start(&mut self, term: Term, until: Instant) -> Option<Event> {
         let status = self.handle.latest();
-        let cannot_commit = status.log.iter().any(|it| it.cannot_commit.is_some());
+        let cannot_commit = status.log.iter().any(|log| log.cannot_commit.is_some());
         if !self.restores.gate().start(term, cannot_commit) {
             return Some(Event::StartRefused);
         }

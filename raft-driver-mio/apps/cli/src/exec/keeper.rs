@@ -145,7 +145,7 @@ impl Keeper {
             self.alarm
                 .set(due.unwrap_or_else(|| Instant::now() + IDLE_INTERVAL))?;
             // Only now is the child killed on time, whatever happens to this process.
-            if let Some(mut shim) = self.program.as_mut().and_then(|it| it.shim.take()) {
+            if let Some(mut shim) = self.program.as_mut().and_then(|child| child.shim.take()) {
                 tripwire::release(&mut shim);
                 self.groups.child_has_started();
             }
@@ -308,7 +308,7 @@ impl Keeper {
             program.end_lease(program.lease_end, self.grace);
         }
         if program.status.is_some() {
-            (program.group).take_if(|it| test_kill_process_group(*it) == Err(Errno::SRCH));
+            (program.group).take_if(|pid| test_kill_process_group(*pid) == Err(Errno::SRCH));
         }
         let is_over = match program.kill_at {
             // A start script dies of the stop signal at once, while the program that it started is still saving its work.
@@ -360,13 +360,16 @@ impl ChildProcess {
     /// A child that has outlived its kill has no status, and counts as killed.
     fn end(&self) -> End {
         let status = self.status.filter(|_| !self.lease_over);
-        status.map_or(End::LeaseOver, |it| End::Status(exit_status(it)))
+        status.map_or(End::LeaseOver, |status| End::Status(exit_status(status)))
     }
 
     /// The next deadline.
     fn due(&self) -> Instant {
         let lease_end = (!self.lease_over).then_some(self.lease_end);
-        let search = self.stopping.as_ref().and_then(|it| it.next_search);
+        let search = self
+            .stopping
+            .as_ref()
+            .and_then(|stopping| stopping.next_search);
         let deadlines = [lease_end, self.kill_at, search].into_iter().flatten();
         deadlines.min().unwrap_or(self.lease_end)
     }
@@ -392,7 +395,7 @@ impl ChildProcess {
         if self
             .stopping
             .as_ref()
-            .is_some_and(|it| it.signal.as_raw() == signal)
+            .is_some_and(|stopping| stopping.signal.as_raw() == signal)
         {
             return;
         }

@@ -100,7 +100,7 @@ impl Keepers {
             keeper.kill();
             keeper.wait();
         }
-        let group = group.and_then(|it| Pid::from_raw(it.try_into().ok()?));
+        let group = group.and_then(|group| Pid::from_raw(group.try_into().ok()?));
         let deadline = Some(Instant::now() + patience);
         if self.descendants.kill_until(deadline, group, |_, _| {}) {
             return Ok(());

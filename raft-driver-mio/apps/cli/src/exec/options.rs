@@ -81,6 +81,8 @@ fn positive_duration(text: &str) -> Result<Duration, String> {
 }
 
 fn retries(text: &str) -> Result<u32, &'static str> {
-    let number = crate::input::trimmed(text).ok().filter(|it| *it > 0);
+    let number = crate::input::trimmed(text)
+        .ok()
+        .filter(|number| *number > 0);
     number.ok_or("expected a positive number, such as 3")
 }

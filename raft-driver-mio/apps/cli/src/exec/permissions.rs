@@ -27,7 +27,7 @@ pub(super) fn watch(handle: &Handle, keeper: Pid) -> Option<Sender<()>> {
         let (mut interval, mut suspects, mut has_warned) = (MIN_INTERVAL, Vec::new(), false);
         while dropped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
             let found = unkillable(keeper, &suspects);
-            if let Some(pid) = found.iter().find(|it| suspects.contains(*it)) {
+            if let Some(pid) = found.iter().find(|pid| suspects.contains(*pid)) {
                 set_condition(Condition::ProgramUnkillable, true);
                 if !std::mem::replace(&mut has_warned, true) {
                     let remedy = "it would keep running beside the next instance after a lost lease: run raft exec as the user of that \
@@ -53,14 +53,17 @@ pub(super) fn watch(handle: &Handle, keeper: Pid) -> Option<Sender<()>> {
 /// The `known` processes count even if they have outlived the keeper, and so are no longer its descendants.
 fn unkillable(keeper: Pid, known: &[Pid]) -> Vec<Pid> {
     let mut all = descendants::of(keeper).unwrap_or_default();
-    all.retain(|it| !known.contains(&it.pid));
+    all.retain(|process| !known.contains(&process.pid));
     all.extend(
         known
             .iter()
-            .filter_map(|it| descendants::process(*it).ok()?),
+            .filter_map(|pid| descendants::process(*pid).ok()?),
     );
-    let alive = all.iter().filter(|it| !it.is_zombie).map(|it| it.pid);
+    let alive = all
+        .iter()
+        .filter(|process| !process.is_zombie)
+        .map(|process| process.pid);
     alive
-        .filter(|it| test_kill_process(*it) == Err(Errno::PERM))
+        .filter(|pid| test_kill_process(*pid) == Err(Errno::PERM))
         .collect()
 }

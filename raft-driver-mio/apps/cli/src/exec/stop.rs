@@ -70,12 +70,16 @@ impl Stopping {
             match (stop.upgrade(), recipients) {
                 (None, _) => {}
                 (Some(_), Recipients::All) => {
-                    let others = all.filter(|it| it.group != group).map(|it| it.pid);
+                    let others = all
+                        .filter(|process| process.group != group)
+                        .map(|process| process.pid);
                     ask(signal, group, &Vec::from_iter(others));
                 }
                 // A server would wait in vain for a worker that is suspended.
                 (Some(_), Recipients::Main | Recipients::Group) => {
-                    let suspended = all.filter(|it| it.is_suspended).map(|it| it.pid);
+                    let suspended = all
+                        .filter(|process| process.is_suspended)
+                        .map(|process| process.pid);
                     send(Signal::CONT, None, &Vec::from_iter(suspended));
                 }
             }

@@ -404,7 +404,9 @@ impl Worker {
         let deadline = std::time::Instant::now().checked_add(timeout);
         let reason_to_kill = || {
             changes += self.take_wakes(Duration::ZERO);
-            if while_leading.is_some_and(|it| self.active_term(&self.handle.latest()) != Some(it)) {
+            if while_leading
+                .is_some_and(|term| self.active_term(&self.handle.latest()) != Some(term))
+            {
                 return Some(Outcome::Outdated);
             }
             let is_late = deadline.is_some_and(|at| at <= std::time::Instant::now());
@@ -463,7 +465,10 @@ impl Worker {
         let until = |at: Instant| at.saturating_duration_since(now);
         let by_state = match self.state {
             State::Leading(_) => Some(self.handle.lease().map_or(Duration::ZERO, |(_, left)| left)),
-            State::Clean => self.handle.leadership().map(|it| until(it.may_start)),
+            State::Clean => self
+                .handle
+                .leadership()
+                .map(|leadership| until(leadership.may_start)),
             State::Unclean => self.follower_backoff.until().map(until),
         };
         let backoff = self.leader_backoff.until().map(until);

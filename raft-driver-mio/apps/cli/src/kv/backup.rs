@@ -168,7 +168,7 @@ fn stream(target: &Target, is_forced: bool) -> Result<(), Failure> {
 
 /// `None` until the cluster has an id.
 fn cluster_id(client: &mut Client) -> Result<Option<u64>, Failure> {
-    Ok(fencing::field(client, "raft_cluster_id:")?.filter(|it| *it != 0))
+    Ok(fencing::field(client, "raft_cluster_id:")?.filter(|id| *id != 0))
 }
 
 struct Dumped {
@@ -304,7 +304,10 @@ enum InputError {
 
 fn load(args: &RestoreArgs) -> Result<u64, Failure> {
     let unusable = |error: io::Error| {
-        let remedy = match error.get_ref().is_some_and(|it| it.is::<InputError>()) {
+        let remedy = match error
+            .get_ref()
+            .is_some_and(|inner| inner.is::<InputError>())
+        {
             true => "nothing has changed",
             false => "nothing has changed, use another backup",
         };

@@ -92,7 +92,7 @@ mod tests {
             let mut expiries = Expiries::new(before, member, after);
             expires
                 .into_iter()
-                .for_each(|it| expiries.count(it * 1_000));
+                .for_each(|seconds| expiries.count(seconds * 1_000));
             expiries.warning().unwrap_or_default()
         };
         assert_eq!(warning(10_003, Some(13_600)), "");

@@ -108,7 +108,8 @@ impl Restoring<'_> {
         if let Some(mark) = &self.mark {
             mark.watch(self.client)?;
         }
-        let has_expired = |it: &Entry| it.expires.is_some_and(|at| self.expiries.has_passed(at));
+        let has_expired =
+            |entry: &Entry| entry.expires.is_some_and(|at| self.expiries.has_passed(at));
         let (expired, live): (Vec<_>, _) = batch.partition(has_expired);
         // SET has no condition on the expiry, but PEXPIRE has, and a lifetime of 0 deletes the key. Only then does SET NX succeed. Unlike
         // WATCH, this needs no retries for a key that clients keep changing.
@@ -151,7 +152,7 @@ impl Restoring<'_> {
         entry
             .expires
             .into_iter()
-            .for_each(|it| self.expiries.count(it));
+            .for_each(|time| self.expiries.count(time));
     }
 
     fn skip(&mut self, entry: &Entry) {
@@ -178,5 +179,5 @@ impl Restoring<'_> {
 }
 
 fn transaction_limit(client: &mut Client) -> Result<usize, Failure> {
-    Ok(fencing::field(client, "raft_max_request:")?.map_or(usize::MAX, |it| it as usize))
+    Ok(fencing::field(client, "raft_max_request:")?.map_or(usize::MAX, |bytes| bytes as usize))
 }

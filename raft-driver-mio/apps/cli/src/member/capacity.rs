@@ -57,7 +57,7 @@ fn choose(store: &Replicated<Store>, limit: u64, capacity: Capacity, max_memory:
         && let status = store.latest()
         && !status.stopped
     {
-        let is_large = |it: &Store| it.exceeds(capacity.planned);
+        let is_large = |store: &Store| store.exceeds(capacity.planned);
         match status.leader.map(|_| store.read(is_large)) {
             Some(Ok(true)) => {
                 log_limit(store, limit, capacity.for_large_store.min(max_memory));
@@ -72,10 +72,12 @@ fn choose(store: &Replicated<Store>, limit: u64, capacity: Capacity, max_memory:
 }
 
 fn maintain(store: &Replicated<Store>, capacity: Option<u64>) {
-    let due = |it: &Store| {
-        let announcement = it.announcement(store.id(), capacity);
-        let cleanup = it.cleanup().map(|it| (it, RETRY_INTERVAL));
-        announcement.map(|it| (it, CHECK_INTERVAL)).or(cleanup)
+    let due = |state: &Store| {
+        let announcement = state.announcement(store.id(), capacity);
+        let cleanup = state.cleanup().map(|command| (command, RETRY_INTERVAL));
+        announcement
+            .map(|command| (command, CHECK_INTERVAL))
+            .or(cleanup)
     };
     while let Ok(due) = store.try_peek(due) {
         let status = store.latest();
@@ -104,7 +106,8 @@ fn report_shortages(store: &Replicated<Store>, clients: &Shared, total: u64) {
             continue;
         };
         // The kernel and other programs have a part of the machine's memory.
-        let reachable = memory::available().map_or(total, |it| it.saturating_add(resident));
+        let reachable =
+            memory::available().map_or(total, |available| available.saturating_add(resident));
         // Peeking waits for the entry that is being applied, and a scan may have to end sooner.
         let retains_old_values =
             || clients.has_scans() || store.try_peek(Store::retains_old_values) == Ok(true);

@@ -26,7 +26,10 @@ fn memory_limit_in(cgroups: &str, mounts: &str) -> Option<u64> {
             .parse()
             .ok()
     });
-    limits.chain(inherited).filter(|it| *it < UNLIMITED).min()
+    limits
+        .chain(inherited)
+        .filter(|limit| *limit < UNLIMITED)
+        .min()
 }
 
 /// Returns the mount point of the hierarchy that has `controller`, and the directory of this process's group. `cgroups` and `mounts` are
@@ -89,7 +92,7 @@ mod tests {
             ("a/d/memory.high", "1000"),
             ("e/memory.max", "max"),
         ];
-        let found = ["0::/a/b/c", "0::/a/d", "0::/e"].map(|it| limit(it, mounts, &files));
+        let found = ["0::/a/b/c", "0::/a/d", "0::/e"].map(|cgroup| limit(cgroup, mounts, &files));
         assert_eq!(found, [Some(2_000), Some(1_000), None]);
     }
 

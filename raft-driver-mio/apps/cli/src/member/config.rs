@@ -107,7 +107,11 @@ impl File {
         })?;
         let path = path.display();
         let mut file: File = toml::from_str(&text).map_err(|error| format!("{path}: {error}"))?;
-        if let Some(name) = file.node.iter().find_map(|it| it.unknown.keys().next()) {
+        if let Some(name) = file
+            .node
+            .iter()
+            .find_map(|entry| entry.unknown.keys().next())
+        {
             // In TOML, a line that is appended to the file belongs to its last table.
             let remedy = match is_option(&crate::definition::command(), &name.replace('_', "-")) {
                 true => {

@@ -47,7 +47,7 @@ pub(super) fn wait(
         ("kv-sentinel", options.sentinel()),
     ];
     for (option, address) in addresses {
-        let Some(address) = address.filter(|it| is_missing(it)) else {
+        let Some(address) = address.filter(|address| is_missing(address)) else {
             continue;
         };
         // No address would fix these errors.
@@ -62,7 +62,7 @@ pub(super) fn wait(
         while is_missing(address) {
             if signals
                 .pending()
-                .any(|it| matches!(it, SIGTERM | SIGINT | SIGQUIT))
+                .any(|signal| matches!(signal, SIGTERM | SIGINT | SIGQUIT))
             {
                 let error = format!("stopped while waiting for the address {address}");
                 return Err(Refusal { error, status: 0 });

@@ -98,7 +98,7 @@ impl LimitOptions {
             .kv_max_request
             .unwrap_or(plan.request.max(least_request));
         let least_clients = request.saturating_add(pipeline).saturating_mul(2);
-        let given_memory = self.kv_max_memory.map(|it| it as u64);
+        let given_memory = self.kv_max_memory.map(|bytes| bytes as u64);
         let least_capacity = given_memory.unwrap_or(value as u64);
         let of_machine = machine.map_or(u64::MAX, MemoryPlan::capacity_for_large_store);
         let capacity = Capacity {
@@ -211,7 +211,7 @@ mod tests {
         let given = command.try_get_matches_from(
             options
                 .split_whitespace()
-                .map(|it| format!("--kv-max-{it}")),
+                .map(|option| format!("--kv-max-{option}")),
         );
         LimitOptions::from_arg_matches(&given.expect("options")).expect("options")
     }

@@ -17,7 +17,7 @@ pub(super) fn warn_if_members_differ(node: &Handle, peers: &[Peer]) {
     let members = log
         .members
         .iter()
-        .filter(|it| !(it.learner || it.extra) || named.contains(&it.id));
+        .filter(|status| !(status.learner || status.extra) || named.contains(&status.id));
     let members: BTreeSet<NodeId> = members.map(|member| member.id).collect();
     // A joining node does not know the membership yet, and --peer is optional after the first start.
     if !members.is_empty() && !peers.is_empty() && members != named {

@@ -139,7 +139,7 @@ pub(crate) fn start(
     let (limits, most) = (sizes.store, sizes.connections);
     let serve = |listener| {
         let server = kv::serve_with(listener, store.clone(), limits, most, access.clone())?;
-        let served = sentinel.map_or(Ok(()), |it| server.serve_sentinel(it));
+        let served = sentinel.map_or(Ok(()), |listener| server.serve_sentinel(listener));
         served.map(|()| Arc::new(server))
     };
     let kv = kv.map(serve).transpose();

@@ -128,7 +128,7 @@ impl Options {
         let mut earlier: Vec<(&str, &Listen)> = Vec::new();
         for (name, address) in listeners {
             let Some(address) = address else { continue };
-            let clash = earlier.iter().find(|(_, it)| overlap(it, address));
+            let clash = earlier.iter().find(|(_, other)| overlap(other, address));
             if let Some((other, taken)) = clash {
                 return Err(format!(
                     "{name}: {address} has the same TCP port as --{other}, {taken}: use another port for one of them"

@@ -77,35 +77,41 @@ impl Restores {
                     (read, current_in) = (None, has_caught_up.then_some(term));
                 }
             }
-            if store.try_peek(|it| self.gate().observe(it, current_in)) == Ok(true) {
+            if store.try_peek(|store| self.gate().observe(store, current_in)) == Ok(true) {
                 let is_closed = self.gate().is_closed();
                 store.set_restoring(is_closed);
                 self.on_change.get().inspect(|notify| notify());
             }
-            let took_over = store
-                .leadership()
-                .filter(|it| it.may_start <= Instant::now() && !knows_of_survivor(&store.latest()));
-            let response = term.and_then(|_| self.gate().response(took_over.map(|it| it.term)));
+            let took_over = store.leadership().filter(|leadership| {
+                leadership.may_start <= Instant::now() && !knows_of_survivor(&store.latest())
+            });
+            let response = term.and_then(|_| {
+                self.gate()
+                    .response(took_over.map(|leadership| leadership.term))
+            });
             if let Some(response) = response {
                 let mut survey = None;
                 let command = response.command(|| {
                     survey = Survey::take(state_dir, None).ok();
                     survey
                         .iter()
-                        .flat_map(|it| doubtful_voters(&it.status))
+                        .flat_map(|survey| doubtful_voters(&survey.status))
                         .collect()
                 });
                 // The survey waits for silent nodes, so one may have returned meanwhile with an instance that it could not kill.
-                let may_have_survivor = survey.is_some_and(|it| {
-                    let (unfit, now) = (unfit_peers(&it.status), Instant::now().since_start());
+                let may_have_survivor = survey.is_some_and(|survey| {
+                    let (unfit, now) = (unfit_peers(&survey.status), Instant::now().since_start());
                     self.gate().awaits_conditions(unfit, now, election_timeout)
-                        || knows_of_survivor(&it.status)
+                        || knows_of_survivor(&survey.status)
                 });
                 let command = match may_have_survivor {
-                    true => self.gate().response(None).map(|it| it.command(Vec::new)),
+                    true => self
+                        .gate()
+                        .response(None)
+                        .map(|response| response.command(Vec::new)),
                     false => Some(command),
                 };
-                let _ = command.map(|it| store.proposal(it).wait(RESPONSE_TIMEOUT));
+                let _ = command.map(|command| store.proposal(command).wait(RESPONSE_TIMEOUT));
             }
             match read {
                 Some(_) => _ = store.wait(applied, READ_INTERVAL),
@@ -118,32 +124,32 @@ impl Restores {
 /// Whether a member reports an instance that has outlived its kill. No wait proves that this one is dead.
 fn knows_of_survivor(status: &Status) -> bool {
     let mut members = status.log.iter().flat_map(|log| &log.members);
-    members.any(|it| it.conditions.contains(&Condition::ProgramSurvived))
+    members.any(|status| status.conditions.contains(&Condition::ProgramSurvived))
 }
 
 fn unfit_peers(status: &Status) -> impl Iterator<Item = NodeId> {
     let peers = status.peers.iter();
-    peers.filter_map(|it| (!it.reported.as_ref()?.fit).then_some(it.id))
+    peers.filter_map(|peer| (!peer.reported.as_ref()?.fit).then_some(peer.id))
 }
 
 /// The voters that may run the program during a restore, judging by the status that a survey has returned.
 fn doubtful_voters(own: &Status) -> Vec<NodeId> {
     let has_program = own.program.is_some() || own.conditions.contains(&Condition::NoProgram);
     let is_doubtful = |member: &&Member| {
-        let peer = own.peers.iter().find(|it| it.id == member.id);
-        match peer.and_then(|it| it.reported.as_ref()) {
-            Some(it) if it.witness => false,
+        let peer = own.peers.iter().find(|peer| peer.id == member.id);
+        match peer.and_then(|peer| peer.reported.as_ref()) {
+            Some(report) if report.witness => false,
             // An unfit node has a condition that says why. Without one, its handshakes are being lost.
-            Some(it) => !it.fit && member.conditions.is_empty(),
+            Some(report) => !report.fit && member.conditions.is_empty(),
             // A node that this one has never heard may be the only one with a program.
-            None => has_program || peer.is_none_or(|it| it.last_received_seconds.is_none()),
+            None => has_program || peer.is_none_or(|peer| peer.last_received_seconds.is_none()),
         }
     };
     let members = own.log.iter().flat_map(|log| &log.members);
     members
-        .filter(|it| !it.learner && it.id != own.node_id)
+        .filter(|status| !status.learner && status.id != own.node_id)
         .filter(is_doubtful)
-        .map(|it| it.id)
+        .map(|status| status.id)
         .collect()
 }
 

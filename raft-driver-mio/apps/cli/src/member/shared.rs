@@ -161,7 +161,8 @@ mod tests {
                 shown.set(setting, default.as_ref()).unwrap();
             }
         }
-        let [implicit, shown] = [implicit, shown].map(|it| format!("{:?}", it.settings().unwrap()));
+        let [implicit, shown] =
+            [implicit, shown].map(|values| format!("{:?}", values.settings().unwrap()));
         assert_eq!(implicit, shown);
     }
 }

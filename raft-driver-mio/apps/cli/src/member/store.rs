@@ -172,14 +172,17 @@ pub(super) fn set_certificate(
 /// Refuses a secret that is open to every user of this host. Unlike the cluster key, it may be shared with a group, as its clients need.
 fn check_private(option: &str, file: &Path, is_insecure: bool) -> Result<(), String> {
     // A pipe has no path, and its mode says nothing about who can read it.
-    let Some(real) = file.canonicalize().ok().filter(|it| it.is_file()) else {
+    let Some(real) = file.canonicalize().ok().filter(|path| path.is_file()) else {
         return Ok(());
     };
-    let allows = |path: &Path, bit| path.metadata().is_ok_and(|it| it.mode() & bit != 0);
+    let allows = |path: &Path, bit| {
+        path.metadata()
+            .is_ok_and(|metadata| metadata.mode() & bit != 0)
+    };
     let mut folders = real.ancestors().skip(1);
     if is_insecure
         || !allows(&real, OTHERS_MAY_READ_OR_WRITE)
-        || !folders.all(|it| allows(it, OTHERS_MAY_ENTER))
+        || !folders.all(|path| allows(path, OTHERS_MAY_ENTER))
     {
         return Ok(());
     }

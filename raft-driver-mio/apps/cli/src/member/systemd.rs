@@ -98,7 +98,9 @@ fn notify(states: &[NotifyState]) -> io::Result<()> {
 fn describe(status: &Status) -> String {
     let leader = match status.leader {
         Some(_) if status.role == RoleKind::Leader => {
-            let confirmed = status.leadership.is_some_and(|it| it.confirmed);
+            let confirmed = status
+                .leadership
+                .is_some_and(|leadership| leadership.confirmed);
             if confirmed { "" } else { ", no lease yet" }.to_owned()
         }
         Some(leader) => format!(", leader {leader}"),

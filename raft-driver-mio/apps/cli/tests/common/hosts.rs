@@ -238,7 +238,7 @@ impl Node {
     ) {
         wait_until(&format!("{condition:?} is {holds}"), || {
             self.status()
-                .is_some_and(|it| it.conditions.contains(&condition) == holds)
+                .is_some_and(|status| status.conditions.contains(&condition) == holds)
         });
     }
 
@@ -301,7 +301,7 @@ pub(crate) fn leader(nodes: &[Node]) -> u64 {
 pub(crate) fn take_leader(nodes: &mut Vec<Node>) -> (Node, Term) {
     let (index, term) = wait_for("a leader", || {
         let mut all = nodes.iter().map(Node::status).enumerate();
-        all.find_map(|(index, status)| Some((index, status.filter(|it| it.active)?.term)))
+        all.find_map(|(index, status)| Some((index, status.filter(|status| status.active)?.term)))
     });
     (nodes.remove(index), term)
 }

@@ -298,23 +298,28 @@ fn a_node_is_not_active_during_grace_even_with_a_new_lease() {
     let id = leader(&members);
     let first = &members[id as usize - 1];
     // With the others paused, it keeps its term, or is elected again.
-    for other in members.iter().filter(|it| it.id != id) {
+    for other in members.iter().filter(|node| node.id != id) {
         other.ask(&Request::Pause);
     }
     wait_until("it runs", || hosts.written() == format!("{id}\n"));
-    let child = || first.status().and_then(|it| it.program?.pid);
+    let child = || first.status().and_then(|status| status.program?.pid);
     let signalled = wait_for("a pid", child);
     first.ask(&Request::Isolate { on: true });
     first.wait_for_log("event=lease_lost");
     first.ask(&Request::Isolate { on: false });
     wait_until("the grace has ended", || {
         let status = first.status().expect("a status");
-        let is_exiting = status.program.is_some_and(|it| it.pid == Some(signalled));
+        let is_exiting = status
+            .program
+            .is_some_and(|program| program.pid == Some(signalled));
         assert!(!(is_exiting && status.active));
         !is_exiting
     });
     assert!(hosts.written().starts_with(&format!("{id}\nasked\n")));
     wait_until("the next instance is active", || {
-        members.iter().filter_map(Node::status).any(|it| it.active)
+        members
+            .iter()
+            .filter_map(Node::status)
+            .any(|status| status.active)
     });
 }

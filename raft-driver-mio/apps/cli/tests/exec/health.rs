@@ -19,8 +19,8 @@ const SLEEP: [&str; 2] = ["sleep", "10000"];
 
 fn wait_for_state(member: &Node, state: HealthState) {
     wait_until(&format!("{state:?}"), || {
-        let health = member.status().and_then(|it| it.program_health);
-        health.is_some_and(|it| it.state == state)
+        let health = member.status().and_then(|status| status.program_health);
+        health.is_some_and(|health| health.state == state)
     });
 }
 
@@ -38,7 +38,7 @@ fn an_unhealthy_child_is_stopped_in_order_and_moves() {
         let text = ask(&http_address(&hosts, member.id), "GET", "/metrics").2;
         ["raft_program_healthy{", "raft_health_check_failures_total{"].map(|name| {
             let line = text.lines().find(|line| line.starts_with(name));
-            line.and_then(|it| it.rsplit(' ').next()?.parse::<u64>().ok())
+            line.and_then(|line| line.rsplit(' ').next()?.parse::<u64>().ok())
         })
     };
     member.wait_for_log("event=program_healthy");
@@ -52,7 +52,10 @@ fn an_unhealthy_child_is_stopped_in_order_and_moves() {
     member.line(&["event=health_check_failed", "failures=2"]);
     member.line(&["event=program_unhealthy", "failures=3", "status 1"]);
     member.line(&["event=program_waits", "seconds=1"]);
-    let program = member.status().and_then(|it| it.program).expect("a status");
+    let program = member
+        .status()
+        .and_then(|status| status.program)
+        .expect("a status");
     assert_eq!(
         (program.last_end, program.last_status, program.restarts),
         (Some(ProgramEnd::Exited), Some(143), 1)
@@ -90,7 +93,9 @@ fn only_the_checks_of_the_latest_run_decide_whether_its_start_has_failed_in_ci()
     drop(absent);
     let delays = [(); 3].map(|()| {
         let line = member.line(&["event=program_waits"]);
-        let seconds = line.split(' ').find_map(|it| it.strip_prefix("seconds="));
+        let seconds = line
+            .split(' ')
+            .find_map(|word| word.strip_prefix("seconds="));
         seconds.expect("a delay").parse::<f64>().expect("a number")
     });
     assert_eq!(delays[..2], [1.0, 2.0]);
@@ -202,7 +207,7 @@ fn every_run_gets_its_own_term_in_the_program_and_in_its_checks() {
             active = members
                 .iter()
                 .filter_map(Node::status)
-                .find(|it| it.active && it.term.0 > term);
+                .find(|status| status.active && status.term.0 > term);
             active.is_some()
         });
         let status = active.expect("a status");
@@ -213,7 +218,7 @@ fn every_run_gets_its_own_term_in_the_program_and_in_its_checks() {
         wait_until("the check has the variables of the program", || {
             let (program, check) = (read("program"), read("check"));
             program.contains(&format!("RAFT_TERM={term}\n"))
-                && program.lines().all(|it| check.contains(it))
+                && program.lines().all(|line| check.contains(line))
         });
         let member = &members[status.node_id.0 as usize - 1];
         wait_for_state(member, HealthState::Healthy);

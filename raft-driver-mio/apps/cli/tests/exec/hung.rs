@@ -239,7 +239,7 @@ fn the_log_is_synced_after_each_write() {
         calls.extend(
             disk.calls()
                 .filter(|(call, _)| [SYS_pwrite64, SYS_fdatasync].contains(call))
-                .filter(|(_, file)| !file.parent().is_some_and(|it| it.ends_with("reserve")))
+                .filter(|(_, file)| !file.parent().is_some_and(|path| path.ends_with("reserve")))
                 .take(2),
         );
     }

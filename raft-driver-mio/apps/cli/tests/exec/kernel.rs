@@ -22,7 +22,7 @@ const ENDLESS_CHECK: [&str; 3] = [
 
 /// Sends each signal to the supervisor and to its keepers. They are suspended first, so that none can react to the death of another.
 fn strike(member: &Node, supervisor: Signal, keepers: Signal) {
-    let mut targets = Vec::from_iter(member.keepers().into_iter().map(|it| (it, keepers)));
+    let mut targets = Vec::from_iter(member.keepers().into_iter().map(|pid| (pid, keepers)));
     targets.insert(0, (member.pid(), supervisor));
     for (process, _) in &targets {
         kill_process(*process, Signal::STOP).expect("it runs");
@@ -194,7 +194,10 @@ fn a_suspended_keeper_costs_a_healthy_child_nothing_and_notices_its_death() {
     suspend(keeper);
     kill_process(child, Signal::KILL).expect("it still runs");
     let ended = wait_for("its end is known", || {
-        member.status()?.program.filter(|it| it.last_end.is_some())
+        member
+            .status()?
+            .program
+            .filter(|program| program.last_end.is_some())
     });
     assert_eq!(
         (ended.last_end, ended.last_status),
@@ -216,7 +219,7 @@ fn a_keeper_that_is_suspended_again_as_it_resumes_gets_another_signal() {
     // During a stop, the keeper has a deadline every 20 ms.
     member.signal(Signal::TERM);
     wait_until("the stop begins", || {
-        member.status().is_some_and(|it| !it.active)
+        member.status().is_some_and(|status| !status.active)
     });
     for _ in 0..20 {
         suspend(keeper);

@@ -57,7 +57,9 @@ impl Hosts {
     /// Waits for an instance of a term above `term`.
     pub(crate) fn active_after(&self, term: u64) -> Active {
         wait_for("an active instance", || {
-            self.instances().into_iter().find(|it| it.term > term)
+            self.instances()
+                .into_iter()
+                .find(|instance| instance.term > term)
         })
     }
 

@@ -219,7 +219,7 @@ fn each_choice_of_recipients_signals_its_processes_once_in_every_run() {
             kill_process(pids[0], Signal::STOP).expect("a process");
             wait_until("the worker is suspended", || {
                 std::fs::read_to_string(format!("/proc/{}/stat", pids[0]))
-                    .is_ok_and(|it| it.contains(") T "))
+                    .is_ok_and(|stat| stat.contains(") T "))
             });
             wait_until("a transfer begins", || {
                 let state_dir = hosts.state_dir(leader(&members));

@@ -192,7 +192,8 @@ fn the_keeper_of_a_dead_supervisor_kills_the_orphan_of_a_survivor() {
         let sleeps_in = format!("/proc/{}/wchan", member.keeper());
         member.signal(Signal::KILL);
         wait_until("the keeper waits for the survivor", || {
-            std::fs::read_to_string(&sleeps_in).is_ok_and(|it| it.starts_with("do_wait"))
+            std::fs::read_to_string(&sleeps_in)
+                .is_ok_and(|function| function.starts_with("do_wait"))
         });
     });
 }
@@ -209,11 +210,14 @@ fn the_program_moves_once_its_survivor_is_dead_in_ci() {
     let old = &nodes[leader(&nodes) as usize - 1];
     old.wait_for_condition(Condition::ProgramUnkillable, true);
     crash(old, pids[0], pids[1]);
-    assert_eq!(old.status().and_then(|it| Some(it.leader?.0)), Some(old.id));
+    assert_eq!(
+        old.status().and_then(|status| Some(status.leader?.0)),
+        Some(old.id)
+    );
     kill_process(pids[1], Signal::KILL).expect("a process");
     wait_until("another node runs the program", || {
-        let mut others = nodes.iter().filter(|it| it.id != old.id);
-        others.any(|it| it.status().is_some_and(|it| it.active))
+        let mut others = nodes.iter().filter(|node| node.id != old.id);
+        others.any(|node| node.status().is_some_and(|status| status.active))
     });
     old.wait_for_condition(Condition::ProgramSurvived, false);
     old.wait_for_condition(Condition::ProgramUnkillable, false);
@@ -234,12 +238,17 @@ fn a_restore_waits_for_the_surviving_program_of_an_earlier_leader_in_ci() {
     wait_until("the program has changed its user", || {
         nodes
             .iter()
-            .any(|it| it.log().contains("event=program_unkillable"))
+            .any(|node| node.log().contains("event=program_unkillable"))
     });
-    nodes.sort_by_key(|it| it.log().contains("event=program_unkillable"));
+    nodes.sort_by_key(|node| node.log().contains("event=program_unkillable"));
     let old = nodes.pop().expect("a node");
     old.signal(Signal::STOP);
-    let active = || nodes.iter().filter_map(Node::status).find(|it| it.active);
+    let active = || {
+        nodes
+            .iter()
+            .filter_map(Node::status)
+            .find(|status| status.active)
+    };
     wait_until("another node leads", || active().is_some());
     let new = active().expect("a leader").node_id.0;
     let (store, file) = (format!("--kv={}", hosts.address(new)), hosts.path("backup"));

@@ -10,7 +10,7 @@ use crate::common::wait_until;
 /// Starts node 3 with a script that writes to the ledger, as its program or as all its hooks.
 fn start(hosts: &Hosts, has_hooks: bool) -> Node {
     let script = hosts.path("script");
-    let hooks = ["leader", "follower", "change"].map(|it| format!("--on-{it}={script}"));
+    let hooks = ["leader", "follower", "change"].map(|event| format!("--on-{event}={script}"));
     match has_hooks {
         true => hosts.start(3, &hooks.each_ref().map(String::as_str)),
         false => hosts.start_program(3, &[], &[&script]),

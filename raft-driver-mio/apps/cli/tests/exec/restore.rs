@@ -66,7 +66,7 @@ fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_
         nodes.extend((1..=3).map(|id| start(&hosts, id, &[])));
         nodes
             .iter()
-            .for_each(|it| it.wait_for_log("event=program_held"));
+            .for_each(|node| node.wait_for_log("event=program_held"));
         nodes[1].wait_for_condition(raft_driver_mio::status::Condition::Restoring, true);
         let (_, status, _) = hosts.ask(2, &["status"]);
         assert!(
@@ -166,7 +166,7 @@ fn a_restore_waits_until_the_program_of_a_leader_that_is_cut_off_is_dead_in_ci()
     former.ask(&Request::Isolate { on: true });
     wait_until("another node leads", || {
         let mut all = nodes.iter().filter_map(Node::status);
-        all.any(|it| it.leader == Some(it.node_id))
+        all.any(|status| status.leader == Some(status.node_id))
     });
     let (code, _, error) = run(&hosts, nodes[0].id, &["restore", &backup(&hosts, 1)]);
     assert_eq!(code, Some(0), "{error}");

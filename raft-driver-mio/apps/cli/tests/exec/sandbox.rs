@@ -13,7 +13,11 @@ fn the_error_names_a_rejected_system_call_and_its_purpose() {
         command.args(["-D", "-f", "-o", "/dev/null"]);
         command
     };
-    if !strace().arg("true").status().is_ok_and(|it| it.success()) {
+    if !strace()
+        .arg("true")
+        .status()
+        .is_ok_and(|status| status.success())
+    {
         return skip("strace");
     }
     for (call, purpose) in [

@@ -45,7 +45,9 @@ fn a_member_that_differs_is_named_and_refuses_its_clients() {
     members[0].propose(10).expect("a result");
     let odd: NodeId = members[2].id();
     wait_until("it differs", || {
-        members[1].compare().is_ok_and(|it| it.differing() == [odd])
+        members[1]
+            .compare()
+            .is_ok_and(|comparison| comparison.differing() == [odd])
     });
     let sentence = format!("the state of node {odd} differs");
     wait_until("the binary names it", || {
@@ -55,7 +57,7 @@ fn a_member_that_differs_is_named_and_refuses_its_clients() {
     wait_until("the verdict names it", || {
         ["members", "status"]
             .into_iter()
-            .all(|it| run(it).1.contains(&sentence))
+            .all(|command| run(command).1.contains(&sentence))
     });
     let is_raised =
         |line: &str| line.starts_with("raft_differing_members{") && line.ends_with(" 1");

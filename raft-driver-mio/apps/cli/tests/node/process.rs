@@ -444,7 +444,7 @@ fn a_peer_whose_name_leads_to_the_node_itself_is_reported() {
     options.retain(|option| {
         !["--peer", "--listen"]
             .iter()
-            .any(|it| option.starts_with(it))
+            .any(|prefix| option.starts_with(prefix))
     });
     options.push(format!("--listen=127.0.0.1:{port}"));
     options.push(format!("--peer=2=localhost:{port}"));

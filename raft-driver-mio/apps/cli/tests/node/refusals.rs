@@ -15,7 +15,7 @@ fn refused(options: &[&str]) -> String {
                 code,
                 words
                     .lines()
-                    .filter(|it| !it.contains("event=starting"))
+                    .filter(|line| !line.contains("event=starting"))
                     .count()
             ),
             (Some(78), 1),

@@ -69,7 +69,7 @@ fn a_node_advertises_its_own_entry_in_the_peer_list() {
     wait_until("the name is in the log", || {
         let files = fs::read_dir(hosts.path("1/log")).expect("a log").flatten();
         let mut contents = files.filter_map(|file| fs::read(file.path()).ok());
-        contents.any(|bytes| bytes.windows(13).any(|it| it == b"one.invalid:7"))
+        contents.any(|bytes| bytes.windows(13).any(|window| window == b"one.invalid:7"))
     });
 }
 
@@ -138,15 +138,15 @@ fn the_sentinel_port_announces_the_leader_after_a_failover() {
     assert_eq!(all, [1, 2, 3].map(|id| hosts.nth_address(id, 2)));
     let mut client = Client::connect(&asked);
     client.send("ROLE\r\nSUBSCRIBE +switch-master\r\n");
-    let mut lines = client.0.lines().map(|it| it.expect("a line"));
+    let mut lines = client.0.lines().map(|result| result.expect("a line"));
     assert_eq!(lines.nth(2).as_deref(), Some("sentinel"));
     assert!(lines.any(|line| line == ":1"));
     nodes[old as usize - 1].kill();
     let survivors = (1..=3).filter(|id| *id != old);
     let endings: Vec<_> = survivors.map(|id| store(id).replace(':', " ")).collect();
-    assert!(
-        lines.any(|line| line.starts_with("raft ") && endings.iter().any(|it| line.ends_with(it)))
-    );
+    assert!(lines.any(
+        |line| line.starts_with("raft ") && endings.iter().any(|ending| line.ends_with(ending))
+    ));
 }
 
 #[test]

@@ -9,8 +9,8 @@ use crate::common::redis::Client;
 
 fn names(folder: &std::path::Path) -> Vec<String> {
     let files = fs::read_dir(folder).expect("a directory");
-    let names = files.map(|it| it.expect("a file").file_name().into_string());
-    let mut names: Vec<String> = names.map(|it| it.expect("a name")).collect();
+    let names = files.map(|result| result.expect("a file").file_name().into_string());
+    let mut names: Vec<String> = names.map(|result| result.expect("a name")).collect();
     names.sort();
     names
 }

@@ -22,7 +22,7 @@ fn rejecting(command: &Command) -> Command {
 #[test]
 fn a_rejected_socket_option_loses_no_response() {
     let probe = rejecting(&Command::new("true")).output();
-    if !probe.is_ok_and(|it| it.status.success()) {
+    if !probe.is_ok_and(|output| output.status.success()) {
         return skip("strace");
     }
     let hosts = Hosts::new(1);

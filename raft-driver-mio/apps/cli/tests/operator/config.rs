@@ -384,9 +384,11 @@ fn without_a_key_all_members_must_be_on_loopback() {
 #[cfg(target_os = "linux")]
 fn keys_of(subcommand: &str) -> Vec<String> {
     let help = said(&mut raft(["help", subcommand])).1;
-    let options = help.split("\n      --").filter(|it| it.contains("[env: "));
-    let names = options.filter_map(|it| Some(it.split_whitespace().next()?.to_owned()));
-    names.filter(|it| it != "config").collect()
+    let options = help
+        .split("\n      --")
+        .filter(|option| option.contains("[env: "));
+    let names = options.filter_map(|option| Some(option.split_whitespace().next()?.to_owned()));
+    names.filter(|name| name != "config").collect()
 }
 
 /// Whether a command gets past its configuration. To make `raft exec` exit after that, give it a file as its data directory.
@@ -408,17 +410,21 @@ fn check_config_refuses_just_the_values_that_node_or_exec_refuses_in_ci() {
     keys.sort();
     keys.dedup();
     assert!(keys.len() > 40, "{keys:?}");
-    let [file, directory] = ["key", "1"].map(|it| format!("--state-dir={}", hosts.path(it)));
+    let [file, directory] = ["key", "1"].map(|name| format!("--state-dir={}", hosts.path(name)));
     let mut wrong = Vec::new();
-    for key in keys.iter().filter(|it| *it != "state-dir") {
+    for key in keys.iter().filter(|key| *key != "state-dir") {
         let start = if key == "auto" { "--init" } else { "--auto" };
         for value in ["60", "0", "true", "\"KILL\"", "\"no/such thing\"", "[1, 1]"] {
             let listen = format!("{:?}", hosts.address(1));
             let usual = [("id", "1"), ("alone", "true"), ("listen", &listen)];
-            let lines = usual.into_iter().filter(|it| it.0 != key);
+            let lines = usual.into_iter().filter(|line| line.0 != key);
             let lines = lines.chain([(key.as_str(), value)]);
             let lines: std::collections::BTreeMap<&str, &str> = lines.collect();
-            let text = String::from_iter(lines.iter().map(|(key, it)| format!("{key} = {it}\n")));
+            let text = String::from_iter(
+                lines
+                    .iter()
+                    .map(|(key, value)| format!("{key} = {value}\n")),
+            );
             fs::write(hosts.path("node.toml"), &text).expect("a file");
             let passes = is_accepted(&hosts, &["check-config", start, &directory]);
             let starts = is_accepted(&hosts, &["exec", start, &file, "--", "true"])
@@ -450,7 +456,8 @@ fn check_config_refuses_what_only_one_command_uses_but_the_other_still_starts() 
             "id = 1\nalone = true\nlisten = {address:?}\nstate-dir = {state_dir:?}\n{line}\n"
         );
         fs::write(hosts.path("node.toml"), text).expect("a file");
-        let results = [&["check-config"], refuses, accepts].map(|it| is_accepted(&hosts, it));
+        let results =
+            [&["check-config"], refuses, accepts].map(|arguments| is_accepted(&hosts, arguments));
         assert_eq!(results, [false, false, true], "{line}");
     }
 }

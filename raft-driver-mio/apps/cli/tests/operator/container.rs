@@ -23,7 +23,7 @@ fn contained(hosts: &Hosts, script: &str, member: &Command) -> Option<Node> {
     if !unshare()
         .arg("true")
         .output()
-        .is_ok_and(|it| it.status.success())
+        .is_ok_and(|output| output.status.success())
     {
         skip("namespaces");
         return None;

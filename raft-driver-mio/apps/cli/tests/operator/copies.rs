@@ -37,7 +37,9 @@ fn copy(directory: &Path) -> bool {
 }
 
 fn waits(node: &Node) -> bool {
-    let status = wait_for("a status", || node.status().filter(|it| it.log.is_some()));
+    let status = wait_for("a status", || {
+        node.status().filter(|status| status.log.is_some())
+    });
     status.conditions.contains(&Condition::DirectoryCopied)
 }
 
@@ -77,7 +79,9 @@ fn a_copy_waits_across_restarts_until_it_is_confirmed_but_a_renamed_directory_do
 
     assert_eq!(hosts.ask(2, &["confirm-copy"]).0, Some(0));
     wait_until("a leader", || {
-        copied.status().is_some_and(|it| it.leader.is_some())
+        copied
+            .status()
+            .is_some_and(|status| status.leader.is_some())
     });
     copied.signal(Signal::TERM);
     assert_eq!(copied.wait(), Some(0));
@@ -92,10 +96,10 @@ fn an_application_confirms_a_copy_through_its_handle() {
     for node in &nodes {
         node.read(|_| ()).expect("a leader");
     }
-    nodes.iter().for_each(|it| it.shutdown(Work::Ended));
+    nodes.iter().for_each(|node| node.shutdown(Work::Ended));
     nodes
         .iter()
-        .for_each(|it| it.join().expect("an orderly stop"));
+        .for_each(|node| node.join().expect("an orderly stop"));
     if !copy(&hosts.members[0].state_dir) {
         return skip("birth times");
     }

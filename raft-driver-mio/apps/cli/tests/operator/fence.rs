@@ -239,13 +239,13 @@ fn a_symbolic_link_shares_the_lock_of_its_target() {
         command
     };
     assert_eq!(said(&mut through("7", &["--", "true"])).0, Some(0));
-    assert!(fs::symlink_metadata(&link).is_ok_and(|it| it.is_symlink()));
-    assert!(fs::symlink_metadata(&real).is_ok_and(|it| it.is_file()));
+    assert!(fs::symlink_metadata(&link).is_ok_and(|metadata| metadata.is_symlink()));
+    assert!(fs::symlink_metadata(&real).is_ok_and(|metadata| metadata.is_file()));
     assert_eq!(fence.run("6", &["true"]).0, Some(76));
     assert_eq!(fence.run("8", &["true"]).0, Some(0));
     assert_eq!(said(&mut through("7", &["--", "true"])).0, Some(76));
     assert_eq!(said(&mut through("9", &["--", "true"])).0, Some(0));
-    assert!(fs::symlink_metadata(&link).is_ok_and(|it| it.is_symlink()));
+    assert!(fs::symlink_metadata(&link).is_ok_and(|metadata| metadata.is_symlink()));
 
     let mut holder = fence.command("9", &["--", "sh", "-c", "echo; exec sleep 1000"]);
     let holder = holder.stdout(Stdio::piped()).spawn();

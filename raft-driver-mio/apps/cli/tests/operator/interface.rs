@@ -96,7 +96,10 @@ fn released_keys_and_variables_remain() {
 fn released_variables_of_the_library_remain() {
     for (_, name) in released("library variables") {
         let mut settings = raft_driver_mio::error::Setting::ALL.iter();
-        assert!(settings.any(|it| it.variable() == name), "gone: {name}");
+        assert!(
+            settings.any(|setting| setting.variable() == name),
+            "gone: {name}"
+        );
     }
 }
 

@@ -422,7 +422,7 @@ fn a_stopping_member_closes_its_port_before_its_connections() {
         && client
             .0
             .read_line(&mut String::new())
-            .is_ok_and(|it| it > 0)
+            .is_ok_and(|length| length > 0)
     {}
     assert!(std::net::TcpStream::connect(hosts.address(old.id)).is_err());
 }
@@ -442,7 +442,7 @@ fn a_store_that_keeps_refusing_connections_has_a_condition_and_stays_ready_in_ci
     wait_until("the condition", || {
         drop(connect());
         node.status()
-            .is_some_and(|it| it.conditions.contains(&refused) && it.is_ready())
+            .is_some_and(|status| status.conditions.contains(&refused) && status.is_ready())
     });
     assert!(hosts.ask(1, &["members"]).1.contains("keeps refusing"));
     drop(leaked);

@@ -255,12 +255,15 @@ fn a_rehearsal_at_the_address_of_a_member_says_what_it_is_and_stops_nobody() {
     }
     for node in &nodes[..2] {
         node.line(&["event=other_founding"]);
-        let log = node.status().and_then(|it| it.log).expect("it runs");
+        let log = node
+            .status()
+            .and_then(|status| status.log)
+            .expect("it runs");
         assert!(!log.rehearsal);
     }
     wait_until("a real member leads", || {
         let mut statuses = nodes[..2].iter().filter_map(Node::status);
-        statuses.any(|it| it.active)
+        statuses.any(|status| status.active)
     });
 }
 
@@ -303,7 +306,7 @@ fn a_read_replica_serves_the_store_heals_as_one_and_is_promoted_in_ci() {
     fs::remove_dir_all(hosts.state_dir(4)).expect("a directory");
     let mut replica = start(4);
     wait_until("it has healed", || {
-        replica.status().is_some_and(|it| it.is_ready())
+        replica.status().is_some_and(|status| status.is_ready())
     });
     assert_eq!(kv(4, &["get", "colour"]).trim(), "green");
     assert_eq!(voters(&hosts, 4), [1, 2, 3]);
@@ -367,5 +370,5 @@ fn a_long_wait_says_what_it_waits_for() {
         wait.line(&["waiting for", "node 2 has not responded", "--auto"]);
     }
     let _second = start(2);
-    assert_eq!(waits.map(|mut it| it.wait()), [Some(0); 2]);
+    assert_eq!(waits.map(|mut node| node.wait()), [Some(0); 2]);
 }

@@ -33,7 +33,7 @@ fn start_limited(hosts: &Hosts, id: u64, script: &str) -> Node {
 /// Starts three members, of which the first serves clients, and the third sees what `script` shows it.
 fn with_small_member(hosts: &Hosts, script: &str) -> Option<[Node; 3]> {
     let probe = limited(script).arg("true").output();
-    if !probe.is_ok_and(|it| it.status.success()) {
+    if !probe.is_ok_and(|output| output.status.success()) {
         skip("namespaces");
         return None;
     }
@@ -117,10 +117,12 @@ fn flushall_returns_the_memory_of_an_idle_cluster_under_any_leader_in_ci() {
     let resident = |node: &Node| {
         let path = format!("/proc/{}/status", node.pid().as_raw_nonzero());
         let status = std::fs::read_to_string(path).expect("a process");
-        let mut words = status.split_whitespace().skip_while(|it| *it != "RssAnon:");
+        let mut words = status
+            .split_whitespace()
+            .skip_while(|word| *word != "RssAnon:");
         words
             .nth(1)
-            .and_then(|it| it.parse::<u64>().ok())
+            .and_then(|word| word.parse::<u64>().ok())
             .expect("a size")
     };
     let before = nodes.each_ref().map(resident);
@@ -196,7 +198,9 @@ fn a_store_that_refuses_small_writes_is_not_healthy() {
         node.wait_for_condition(Condition::StoreFull, false);
         let mut responses =
             (0..).map(|number| client.ask(&command.replace('#', &number.to_string())));
-        let refusal = responses.find(|it| it != "+OK").expect("a refusal");
+        let refusal = responses
+            .find(|response| response != "+OK")
+            .expect("a refusal");
         assert!(refusal.starts_with("-OOM"), "{refusal}");
         node.wait_for_condition(Condition::StoreFull, true);
         assert!(hosts.ask(1, &["members"]).1.contains("degraded"));

@@ -201,14 +201,17 @@ fn the_store_and_the_learners_are_counted() {
     ] {
         assert_eq!(metrics.value(name, ""), expected as f64, "{name}");
     }
-    let names = metrics.samples.keys().filter_map(|it| it.split('{').next());
-    let names: Vec<_> = names.filter(|it| it.starts_with("raft_kv_")).collect();
+    let names = metrics
+        .samples
+        .keys()
+        .filter_map(|sample| sample.split('{').next());
+    let names: Vec<_> = names.filter(|name| name.starts_with("raft_kv_")).collect();
     for name in &names {
         assert!(is_documented(name), "docs/reference/status.md lacks {name}");
     }
     // A rule with a misspelled metric would never fire.
     let rules = include_str!("../../deploy/alerts.yml");
-    for word in rules.split(|it: char| !it.is_ascii_lowercase() && it != '_') {
+    for word in rules.split(|character: char| !character.is_ascii_lowercase() && character != '_') {
         assert!(!word.starts_with("raft_") || is_documented(word), "{word}");
     }
     let learner = format!("2={}", hosts.address(2));

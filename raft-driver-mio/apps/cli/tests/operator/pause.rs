@@ -25,7 +25,9 @@ fn only_a_persistent_pause_outlasts_restarts_and_resume_ends_it() {
         assert!(is_paused_after(&mut node, command));
     }
     assert!(!is_paused_after(&mut node, &["resume"]));
-    wait_until("it leads", || node.status().is_some_and(|it| it.active));
+    wait_until("it leads", || {
+        node.status().is_some_and(|status| status.active)
+    });
 }
 
 #[test]
@@ -47,11 +49,11 @@ fn a_transfer_just_after_a_pause_is_refused_with_the_names_of_the_paused_voters(
     let nodes = Vec::from_iter((1..=3).map(|id| hosts.start(id, &["--heartbeat=1s"])));
     for _ in 0..2 {
         let id = leader(&nodes);
-        let others = Vec::from_iter((1..=3).filter(|it| *it != id));
+        let others = Vec::from_iter((1..=3).filter(|other| *other != id));
         let term = || {
             nodes[id as usize - 1]
                 .status()
-                .map(|it| (it.active, it.term))
+                .map(|status| (status.active, status.term))
         };
         let before = term();
         for other in &others {

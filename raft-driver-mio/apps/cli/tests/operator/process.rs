@@ -22,7 +22,7 @@ fn as_process_1() -> Option<Command> {
         command
     };
     let output = unshare().arg("true").output();
-    if !output.is_ok_and(|it| it.status.success()) {
+    if !output.is_ok_and(|output| output.status.success()) {
         skip("namespaces");
         return None;
     }
@@ -96,7 +96,11 @@ fn children_inherit_the_operators_setting_for_huge_pages() {
             let _ = fs::remove_file(&seen);
             let process = perl.args(command.get_args()).stderr(Stdio::null()).spawn();
             let _process = Process(process.ok()?);
-            let read = || fs::read_to_string(&seen).ok().filter(|it| !it.is_empty());
+            let read = || {
+                fs::read_to_string(&seen)
+                    .ok()
+                    .filter(|text| !text.is_empty())
+            };
             wait_until("the script has run", || read().is_some());
             read()
         };

@@ -8,9 +8,10 @@ use crate::common::hosts::{Hosts, Process, leader, ready};
 #[test]
 fn a_job_that_is_due_during_a_failover_runs_once() {
     let mut blocks = include_str!("../../../../docs/reference/services.md").split("```");
-    let recipe = blocks.find_map(|it| {
-        it.strip_prefix("sh\n")
-            .filter(|it| it.contains("--if-absent"))
+    let recipe = blocks.find_map(|block| {
+        block
+            .strip_prefix("sh\n")
+            .filter(|block| block.contains("--if-absent"))
     });
     // A fixed date keeps the test independent of midnight.
     let script = format!("date() {{ echo $DAY; }}\n{}", recipe.expect("the recipe"));

@@ -318,15 +318,15 @@ fn many_requests_for_reports_send_few_datagrams_in_ci() {
 fn a_remedy_in_the_status_names_a_command_also_in_json() {
     let hosts = Hosts::new(2);
     let mut alone = hosts.options(1);
-    alone.retain(|it| !it.starts_with("--peer"));
+    alone.retain(|option| !option.starts_with("--peer"));
     alone.extend(["--alone", "--auto"].map(String::from));
     let _alone = Node::spawn(raft(alone), 1, hosts.state_dir(1));
     let mut waiting = raft(hosts.options(2));
     waiting.arg("--auto");
     let waiting = Node::spawn(waiting, 2, hosts.state_dir(2));
     wait_until("node 2 waits to be added", || {
-        let remedy = waiting.status().and_then(|it| it.log?.waits_for);
-        remedy.is_some_and(|it| it.contains("has no member"))
+        let remedy = waiting.status().and_then(|status| status.log?.waits_for);
+        remedy.is_some_and(|remedy| remedy.contains("has no member"))
     });
     for arguments in [&["status"][..], &["status", "--json"]] {
         let (_, text, _) = said(&mut hosts.command(2, arguments));

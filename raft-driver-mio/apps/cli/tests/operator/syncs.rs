@@ -41,7 +41,7 @@ impl Call {
         let name = self.text.split('(').next();
         names
             .split(',')
-            .any(|it| Some(it.trim_start_matches('?')) == name)
+            .any(|listed| Some(listed.trim_start_matches('?')) == name)
     }
 
     fn is_on(&self, names: &str, file: &Path) -> bool {
@@ -82,7 +82,11 @@ fn parse(trace: &str) -> Vec<Call> {
 /// Checks every rename, and returns the new paths.
 fn check(calls: &[Call]) -> BTreeSet<String> {
     let mut renamed = BTreeSet::new();
-    for (index, rename) in calls.iter().enumerate().filter(|(_, it)| it.is(RENAMES)) {
+    for (index, rename) in calls
+        .iter()
+        .enumerate()
+        .filter(|(_, call)| call.is(RENAMES))
+    {
         let paths: Vec<_> = rename.text.split('"').skip(1).step_by(2).collect();
         let [from, to] = [paths[0], paths[1]].map(Path::new);
         // A socket does not outlive its process.
@@ -90,21 +94,21 @@ fn check(calls: &[Call]) -> BTreeSet<String> {
             continue;
         }
         let (before, after) = calls.split_at(index);
-        let written = before.iter().rfind(|it| it.is_on(WRITES, from));
+        let written = before.iter().rfind(|call| call.is_on(WRITES, from));
         let written = written.unwrap_or_else(|| panic!("nothing has written {from:?}"));
-        let is_between = |it: &Call| written.ended < it.began && it.ended < rename.began;
+        let is_between = |call: &Call| written.ended < call.began && call.ended < rename.began;
         assert!(
             before
                 .iter()
-                .any(|it| it.is_on(SYNCS, from) && is_between(it)),
+                .any(|call| call.is_on(SYNCS, from) && is_between(call)),
             "{from:?} is renamed to {to:?} before it is synced"
         );
         // A sync that only happens to follow, on behalf of another file, comes too late.
-        let own = after.iter().filter(|it| it.thread == rename.thread);
+        let own = after.iter().filter(|call| call.thread == rename.thread);
         let directory = to.parent().expect("a directory");
         assert!(
-            own.take_while(|it| !it.is_signal())
-                .any(|it| it.is_on(SYNCS, directory)),
+            own.take_while(|call| !call.is_signal())
+                .any(|call| call.is_on(SYNCS, directory)),
             "the directory of {to:?} is not synced after the rename"
         );
         renamed.insert(paths[1].to_owned());
@@ -135,7 +139,7 @@ fn traced(hosts: &Hosts, command: &Command) -> Command {
 fn host() -> Option<Hosts> {
     let hosts = Hosts::new(1);
     let probe = traced(&hosts, &Command::new("true")).output();
-    if !probe.is_ok_and(|it| it.status.success()) {
+    if !probe.is_ok_and(|output| output.status.success()) {
         skip("strace");
         return None;
     }
@@ -149,7 +153,7 @@ fn check_trace(hosts: &Hosts, expected: &[&str]) {
     ));
     for part in expected {
         assert!(
-            renamed.iter().any(|it| it.contains(part)),
+            renamed.iter().any(|path| path.contains(part)),
             "{part}: {renamed:?}"
         );
     }
@@ -213,7 +217,7 @@ fn library_process() {
         return;
     }
     let clusters = [1, 1].map(|count| Cluster::bind(count, "127.0.0.1").expect("the loopback"));
-    let [old, new]: [&Member; 2] = clusters.each_ref().map(|it| &it.members[0]);
+    let [old, new]: [&Member; 2] = clusters.each_ref().map(|cluster| &cluster.members[0]);
     let backup = old.state_dir.with_file_name("backup");
     let run = |member: Replicated<Visits>, visits| {
         assert_eq!(member.propose("home".to_owned()), Ok(visits));

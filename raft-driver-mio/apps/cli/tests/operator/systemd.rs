@@ -206,7 +206,7 @@ fn the_control_socket_goes_to_the_first_usable_runtime_directory() {
     command.env("RUNTIME_DIRECTORY", folders.join(":"));
     let node = Node::spawn(command, 1, hosts.state_dir(1));
     node.wait_for_log("event=ready");
-    let entries = folders.map(|it| std::fs::read_dir(it).map_or(0, Iterator::count));
+    let entries = folders.map(|folder| std::fs::read_dir(folder).map_or(0, Iterator::count));
     assert_eq!(entries, [0, 1, 0]);
     assert!(node.status().is_some());
 }

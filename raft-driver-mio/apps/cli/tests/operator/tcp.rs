@@ -18,11 +18,11 @@ fn store(hosts: &Hosts, id: u64) -> String {
 fn wait_for_carriers(nodes: &[Node], carrier: impl Fn(u64, u64) -> Carrier) {
     wait_until("each node has its carriers", || {
         nodes.iter().all(|node| {
-            let peers = node.status().map(|it| it.peers).unwrap_or_default();
+            let peers = node.status().map(|status| status.peers).unwrap_or_default();
             peers.len() == 2
                 && peers
                     .iter()
-                    .all(|it| it.carrier == carrier(node.id, it.id.0))
+                    .all(|peer| peer.carrier == carrier(node.id, peer.id.0))
         })
     });
 }
@@ -109,7 +109,7 @@ fn a_cluster_switches_to_tcp_and_back_under_writes_in_ci() {
         });
         for (is_tcp, id) in [true, false]
             .into_iter()
-            .flat_map(|it| [1, 2, 3].map(|id| (it, id)))
+            .flat_map(|is_tcp| [1, 2, 3].map(|id| (is_tcp, id)))
         {
             let (before, was_leader) = (written.load(SeqCst), leader(&nodes) == id);
             let term = |nodes: &[Node]| nodes[id as usize % 3].status().expect("a status").term.0;
@@ -118,7 +118,7 @@ fn a_cluster_switches_to_tcp_and_back_under_writes_in_ci() {
             assert_eq!(node.wait(), Some(0));
             *node = start(id, is_tcp);
             wait_for_carriers(&nodes, |from, to| {
-                match [from, to].iter().all(|it| (*it <= id) == is_tcp) {
+                match [from, to].iter().all(|end| (*end <= id) == is_tcp) {
                     true => Carrier::Tcp,
                     false => Carrier::Udp,
                 }
@@ -158,7 +158,7 @@ fn a_node_connects_from_its_listen_address() {
     let _node = Node::spawn(raft(options), 2, hosts.state_dir(2));
     peer.set_nonblocking(true).expect("a socket");
     wait_until("it connects from there", || {
-        let source = peer.accept().map(|it| it.1.ip().to_string());
-        source.is_ok_and(|it| it == "127.0.0.2")
+        let source = peer.accept().map(|accepted| accepted.1.ip().to_string());
+        source.is_ok_and(|address| address == "127.0.0.2")
     });
 }

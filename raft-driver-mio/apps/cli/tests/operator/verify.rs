@@ -140,7 +140,7 @@ fn the_directories_and_backups_of_all_releases_are_intact_in_ci() {
     let images = files.iter().filter(|path| path.ends_with("founding"));
     let directories = states.filter_map(|state| state.parent());
     let is_placeholder =
-        |path: &PathBuf| fs::read(path).is_ok_and(|it| it.starts_with(b"raftgap1"));
+        |path: &PathBuf| fs::read(path).is_ok_and(|content| content.starts_with(b"raftgap1"));
     let (mut checked, mut without_state) = (0, 0);
     for path in directories.chain(backups.chain(images).map(PathBuf::as_path)) {
         let (status, text) = verify(path);
@@ -169,9 +169,17 @@ fn a_directory_is_verified_only_when_stopped_and_nothing_in_it_changes() {
         file.set_times(times).expect("an own file");
     }
     let times = || -> BTreeMap<_, _> {
-        let of = |it: fs::Metadata| (it.atime(), it.modified().ok(), it.ctime(), it.ctime_nsec());
+        let of = |metadata: fs::Metadata| {
+            (
+                metadata.atime(),
+                metadata.modified().ok(),
+                metadata.ctime(),
+                metadata.ctime_nsec(),
+            )
+        };
         let all = paths.iter();
-        all.map(|it| (it, it.metadata().map(of).ok())).collect()
+        all.map(|path| (path, path.metadata().map(of).ok()))
+            .collect()
     };
     let before = times();
     let (status, text) = verify(&dir);

@@ -67,7 +67,7 @@ fn assert_same_backup(hosts: &Hosts, id: u64, old: &str) {
     let entries = |text: &str| -> Vec<serde_json::Value> {
         let lines = text.lines().rev().skip(1);
         lines
-            .map(|it| serde_json::from_str(it).expect("JSON"))
+            .map(|line| serde_json::from_str(line).expect("JSON"))
             .collect()
     };
     let [mut new, mut old] = [new.as_str(), old].map(entries);
@@ -77,7 +77,7 @@ fn assert_same_backup(hosts: &Hosts, id: u64, old: &str) {
         for entry in [&mut *new, &mut *old] {
             entry.as_object_mut().expect("an object").remove("cluster");
         }
-        let [new, old] = [new, old].map(|it| it["expires"].take().as_u64());
+        let [new, old] = [new, old].map(|value| value["expires"].take().as_u64());
         assert!(new.is_some() == old.is_some() && new >= old, "{new:?}");
     }
     assert!(new == old, "the backup of member {id} differs");

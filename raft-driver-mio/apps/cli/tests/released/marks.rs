@@ -19,10 +19,14 @@ fn start(release: Release, hosts: &Hosts, id: u64) -> Node {
 
 /// Each member's id, and whether it votes, is a read replica, and is an extra node.
 fn roles(node: &Node) -> Vec<(u64, bool, bool, bool)> {
-    let members = node.status().and_then(|it| it.log).expect("a log").members;
+    let members = node
+        .status()
+        .and_then(|status| status.log)
+        .expect("a log")
+        .members;
     let roles = members.iter();
     roles
-        .map(|it| (it.id.0, it.votes, it.learner, it.extra))
+        .map(|status| (status.id.0, status.votes, status.learner, status.extra))
         .collect()
 }
 
@@ -37,7 +41,7 @@ const ROLES: [(u64, bool, bool, bool); 5] = [
 /// Whether a stored folder has the members' addresses, which the marks follow. `.ci/freeze` uses the port 7400.
 fn has_addresses(release: Release, folder: &str) -> bool {
     let mut files = release.files(folder).into_iter();
-    files.any(|(_, bytes)| bytes.windows(5).any(|it| it == b":7400"))
+    files.any(|(_, bytes)| bytes.windows(5).any(|window| window == b":7400"))
 }
 
 /// The node runs alone, so that no peer can supply the marks.
@@ -74,7 +78,7 @@ fn opens_whole(release: Release) {
         leader(&nodes);
         for node in &nodes {
             wait_until("it is ready", || {
-                node.status().is_some_and(|it| it.is_ready())
+                node.status().is_some_and(|status| status.is_ready())
             });
             assert_whole(&hosts, node.id, release, "marks");
             assert_eq!(roles(node), ROLES, "member {}", node.id);

@@ -258,7 +258,9 @@ impl Client {
             let wanted = integer(arguments.at(1)).ok_or(Reply::error(
                 "ERR Protocol version is not an integer or out of range",
             ))?;
-            let known = u8::try_from(wanted).ok().filter(|it| matches!(it, 2 | 3));
+            let known = u8::try_from(wanted)
+                .ok()
+                .filter(|version| matches!(version, 2 | 3));
             version = known.ok_or(Reply::error("NOPROTO unsupported protocol version"))?;
         }
         let mut position = 2;
@@ -305,7 +307,9 @@ impl Client {
         ];
         let facts = facts.into_iter();
         Ok(Reply::Map(
-            facts.map(|(name, it)| (Reply::text(name), it)).collect(),
+            facts
+                .map(|(name, reply)| (Reply::text(name), reply))
+                .collect(),
         ))
     }
 

@@ -53,7 +53,7 @@ impl Follow {
             match call.word(position).as_str() {
                 "COUNT" => {
                     let wanted = usize::try_from(call.integer(position + 1)?).ok();
-                    count = wanted.filter(|it| *it > 0).unwrap_or(usize::MAX);
+                    count = wanted.filter(|count| *count > 0).unwrap_or(usize::MAX);
                 }
                 "BLOCK" => {
                     let millis = call.integer(position + 1)?;
@@ -166,7 +166,7 @@ impl Follow {
                 Reply::Error(text.into())
             })?;
             steps += VISIT_STEPS;
-            for change in changes.take_while(|it| it.id <= pass.last) {
+            for change in changes.take_while(|change| change.id <= pass.last) {
                 if steps > STEPS_PER_SLICE {
                     return Ok(false);
                 }
@@ -229,7 +229,7 @@ fn to_reply(found: Vec<(Bytes, Vec<(ChangeId, Change)>)>, version: u8) -> Reply 
         3.. => Reply::Map(streams.collect()),
         _ => Reply::Array(
             streams
-                .map(|(name, it)| Reply::Array(vec![name, it]))
+                .map(|(name, reply)| Reply::Array(vec![name, reply]))
                 .collect(),
         ),
     }
@@ -241,7 +241,7 @@ fn parse_id(id: &[u8]) -> Parsed<Option<ChangeId>> {
         return Ok(None);
     }
     let mut parts = id.splitn(2, |byte| *byte == b'-').map(integer);
-    let part = |number: Option<i64>| number.and_then(|it| u64::try_from(it).ok());
+    let part = |number: Option<i64>| number.and_then(|number| u64::try_from(number).ok());
     let index = parts.next().and_then(part);
     let number = parts.next().map_or(Some(0), part);
     let id = index

@@ -39,7 +39,7 @@ pub(super) fn configuration(call: &Call, limits: &Limits, budget: &mut Budget) -
     let patterns: Vec<_> = patterns.map(<[u8]>::to_ascii_lowercase).collect();
     let mut is_wanted = |name: &str| {
         let mut patterns = patterns.iter();
-        patterns.any(|it| matches(it, name.as_bytes(), budget) == Ok(true))
+        patterns.any(|pattern| matches(pattern, name.as_bytes(), budget) == Ok(true))
     };
     let wanted = options.into_iter().filter(|(name, _)| is_wanted(name));
     Reply::Map(

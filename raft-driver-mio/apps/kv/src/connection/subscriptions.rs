@@ -56,12 +56,12 @@ impl Subscriptions {
             let channels = self.channels.iter().filter(is_wanted);
             let patterns = self.patterns.iter().filter(is_wanted);
             channels
-                .map(|it| Name::Exact(it))
-                .chain(patterns.map(|it| Name::Pattern(it)))
+                .map(|channel| Name::Exact(channel))
+                .chain(patterns.map(|pattern| Name::Pattern(pattern)))
         };
         let mut interests = Interest::list(Topic::Message, names(|_| true));
         if self.wants_events {
-            let names = names(|it| may_match_notification(it));
+            let names = names(|name| may_match_notification(name));
             interests.extend(Interest::list(Topic::Notification, names));
         }
         interests
@@ -210,7 +210,7 @@ impl Subscriptions {
 }
 
 fn may_match_notification(name: &[u8]) -> bool {
-    name.first().is_some_and(|it| b"_*?[\\".contains(it))
+    name.first().is_some_and(|byte| b"_*?[\\".contains(byte))
 }
 
 fn size(name: &[u8]) -> usize {

@@ -85,7 +85,7 @@ impl<K: Ord, T> Items<K, T> {
         while self.ranks.get(end) == Some(&rank) && end < self.len() {
             end += 1;
         }
-        match self[first..end].binary_search_by(|(it, _)| it.cmp(key)) {
+        match self[first..end].binary_search_by(|(own, _)| own.cmp(key)) {
             Ok(at) => Ok(first + at),
             Err(at) => Err(first + at),
         }

@@ -103,7 +103,7 @@ fn a_queue_leaves_nothing_behind() {
             assert_eq!(map.remove(&(key - 1_000)), Some(()));
         }
     }
-    assert_eq!(map.iter().next().map(|it| *it.1), Some(9_000));
+    assert_eq!(map.iter().next().map(|item| *item.1), Some(9_000));
     for key in 9_000..10_000 {
         map.remove(&key);
     }

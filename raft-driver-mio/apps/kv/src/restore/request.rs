@@ -115,7 +115,7 @@ impl Request {
 
     /// Takes the text of a reply that is no error, or `None` for nil.
     pub fn replied(&mut self, reply: Option<&str>) -> Option<Outcome> {
-        let stop_time = reply.and_then(|it| self.stop_time_in(it));
+        let stop_time = reply.and_then(|reply| self.stop_time_in(reply));
         self.stop_time = self.stop_time.max(stop_time.unwrap_or_default());
         self.step = match (&self.step, reply) {
             (Step::Withdraw, _) => return Some(Outcome::TimedOut),
@@ -167,5 +167,5 @@ impl Request {
 }
 
 fn words(words: &[&str]) -> Vec<String> {
-    words.iter().map(|it| (*it).to_owned()).collect()
+    words.iter().map(|word| (*word).to_owned()).collect()
 }

@@ -155,7 +155,7 @@ pub(super) fn position(input: Input, call: &Call) -> Parsed<usize> {
 
 fn millis(Time(factor, input): Time, least: i64, call: &Call) -> Parsed<i64> {
     let number = input.map_or(Ok(1), |input| call.integer(position(input, call)?))?;
-    let millis = number.checked_mul(factor).filter(|it| *it >= least);
+    let millis = number.checked_mul(factor).filter(|millis| *millis >= least);
     millis.ok_or_else(|| call.invalid_time())
 }
 

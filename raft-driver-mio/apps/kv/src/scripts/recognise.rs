@@ -52,7 +52,7 @@ struct Reader<'a, 's, 'r> {
 
 impl<'a> Reader<'a, '_, '_> {
     fn sees(&self, word: &str) -> bool {
-        matches!(self.tokens.first(), Some(Token::Word(it)) if it.eq_ignore_ascii_case(word))
+        matches!(self.tokens.first(), Some(Token::Word(next)) if next.eq_ignore_ascii_case(word))
     }
 
     fn skips(&mut self, word: &str) -> bool {
@@ -82,11 +82,14 @@ impl<'a> Reader<'a, '_, '_> {
     }
 
     fn local(&self, name: &str) -> Option<usize> {
-        self.locals.iter().rposition(|(it, _)| *it == name)
+        self.locals.iter().rposition(|(local, _)| *local == name)
     }
 
     fn ends_block(&self) -> bool {
-        self.tokens.is_empty() || ["end", "else", "elseif"].iter().any(|it| self.sees(it))
+        self.tokens.is_empty()
+            || ["end", "else", "elseif"]
+                .iter()
+                .any(|keyword| self.sees(keyword))
     }
 
     fn block(&mut self, runs: bool) -> Recognised<()> {
@@ -251,13 +254,16 @@ impl<'a> Reader<'a, '_, '_> {
         self.expect(".")?;
         let mut functions = ["call", "pcall", "status_reply", "error_reply"].into_iter();
         let function = functions
-            .find(|it| self.skips(it))
+            .find(|function| self.skips(function))
             .ok_or_else(|| self.unexpected())?;
         match (function, &self.arguments(runs)?[..]) {
             ("status_reply", [Value::Text(text)]) => Ok(Value::Status(text)),
             ("error_reply", [Value::Text(text)]) => Ok(Value::Error(text)),
             ("call" | "pcall", [Value::Text(name), arguments @ ..]) => {
-                match COMMANDS.iter().find(|it| it.eq_ignore_ascii_case(name)) {
+                match COMMANDS
+                    .iter()
+                    .find(|command| command.eq_ignore_ascii_case(name))
+                {
                     Some(command) if runs => self.situation.call(command, arguments),
                     Some(_) => Ok(Value::Nil),
                     None => Err(format!("it calls `{name:.32}`")),

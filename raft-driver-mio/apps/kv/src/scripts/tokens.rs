@@ -19,7 +19,7 @@ pub(super) fn tokens(script: &[u8]) -> Option<Vec<Token<'_>>> {
         .ok()?
         .trim_start_matches('\u{feff}');
     let mut tokens = Vec::new();
-    let is_word = |it: char| it.is_ascii_alphanumeric() || it == '_';
+    let is_word = |character: char| character.is_ascii_alphanumeric() || character == '_';
     loop {
         rest = rest.trim_ascii_start();
         let Some(first) = rest.chars().next() else {
@@ -29,7 +29,9 @@ pub(super) fn tokens(script: &[u8]) -> Option<Vec<Token<'_>>> {
         if let Some(comment) = rest.strip_prefix("--") {
             rest = match long_bracket(comment) {
                 Some(end) => comment.split_once(&end)?.1,
-                None => comment.trim_start_matches(|it| it != '\n' && it != '\r'),
+                None => {
+                    comment.trim_start_matches(|character| character != '\n' && character != '\r')
+                }
             };
             continue;
         } else if let Some(end) = long_bracket(rest) {
@@ -38,7 +40,10 @@ pub(super) fn tokens(script: &[u8]) -> Option<Vec<Token<'_>>> {
             (token, rest) = text(&rest[1..], &rest[..1])?;
         } else if is_word(first) {
             let word;
-            (word, rest) = rest.split_at(rest.find(|it| !is_word(it)).unwrap_or(rest.len()));
+            (word, rest) = rest.split_at(
+                rest.find(|character| !is_word(character))
+                    .unwrap_or(rest.len()),
+            );
             token = match first.is_ascii_digit() {
                 // Lua rounds longer numbers.
                 true => Token::Number(word.parse().ok().filter(|_| word.len() < 15)?),

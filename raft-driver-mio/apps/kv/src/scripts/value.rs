@@ -101,7 +101,7 @@ impl Value<'_> {
             Value::Scaled(input, factor) => (Some(factor), Some(input)),
             _ => (None, None),
         };
-        let millis = number.and_then(|it| it.checked_mul(unit));
+        let millis = number.and_then(|number| number.checked_mul(unit));
         Ok(Time(
             millis.ok_or("its expiry is neither a number nor an argument")?,
             input,
@@ -182,8 +182,9 @@ impl Situation<'_> {
                 1_000
             }
         };
-        let is_token =
-            |it: Value| it == Value::Stored || Some(it) == self.roles.token.map(Value::Input);
+        let is_token = |value: Value| {
+            value == Value::Stored || Some(value) == self.roles.token.map(Value::Input)
+        };
         let is = |word: &str, name| word.eq_ignore_ascii_case(name);
         let effect = match (command, rest, self.state) {
             ("get", [], State::Missing) => return Ok(Value::Bool(false)),
@@ -204,7 +205,7 @@ impl Situation<'_> {
             }
             ("set", [value, options @ ..], _) if is_token(*value) => {
                 let mut options = options.to_vec();
-                options.retain(|it| !matches!(it, Value::Text(word) if is(word, "xx")));
+                options.retain(|value| !matches!(value, Value::Text(word) if is(word, "xx")));
                 match options[..] {
                     [Value::Text(word), time] if is(word, "px") || is(word, "ex") => {
                         Effect::Renew(time.time(unit(word))?)
@@ -223,7 +224,7 @@ impl Situation<'_> {
 }
 
 fn assign<T: PartialEq>(role: &mut Option<T>, input: T, name: &str) -> Recognised<()> {
-    if role.as_ref().is_some_and(|it| *it != input) {
+    if role.as_ref().is_some_and(|known| *known != input) {
         return Err(format!("it has more than one {name}"));
     }
     *role = Some(input);

@@ -52,7 +52,11 @@ impl Access {
 
     /// The earliest date at which a certificate in the chain expires, or `None` without TLS.
     pub fn certificate_expiry(&self) -> Option<SystemTime> {
-        self.validity().iter().flatten().map(|it| *it.end()).min()
+        self.validity()
+            .iter()
+            .flatten()
+            .map(|period| *period.end())
+            .min()
     }
 
     /// The period in which each certificate of the [chain](Access::chain) is valid, or `None` if its dates cannot be read.
@@ -73,7 +77,7 @@ impl Access {
     pub fn read_certificates(pem: &str) -> Result<Vec<Vec<u8>>, String> {
         Ok(tls::read_certificates(pem)?
             .iter()
-            .map(|it| it.to_vec())
+            .map(|certificate| certificate.to_vec())
             .collect())
     }
 

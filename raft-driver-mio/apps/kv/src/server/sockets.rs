@@ -194,7 +194,9 @@ impl Sockets {
             has_stopped |=
                 self.member.has_stopped() || self.signal.is_stopping.load(Ordering::SeqCst);
             // A leader listens until it has a successor, because the other members name it to their Sentinel clients until then.
-            let has_other_leader = self.leader.is_some_and(|it| it != self.member.store.id());
+            let has_other_leader = self
+                .leader
+                .is_some_and(|leader| leader != self.member.store.id());
             if has_stopped || has_other_leader && self.member.attracts_retries() {
                 self.stop_listening();
             }

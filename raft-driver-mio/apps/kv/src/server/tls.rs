@@ -34,7 +34,12 @@ impl Shared {
     }
 
     pub(super) fn report_failures(&self) {
-        if let Some((clients, error)) = self.failures.lock().ok().and_then(|mut it| it.take()) {
+        if let Some((clients, error)) = self
+            .failures
+            .lock()
+            .ok()
+            .and_then(|mut failures| failures.take())
+        {
             let remedy = "clients need TLS 1.3, and must trust the certificate";
             warn!(target: TARGET, event = "kv_tls_failed", clients, %error, remedy);
         }
@@ -65,7 +70,7 @@ impl Stream {
         shared: &Arc<Shared>,
     ) -> io::Result<Stream> {
         let session = config
-            .map(|it| ServerConnection::new(Arc::clone(&it.server)))
+            .map(|certificate| ServerConnection::new(Arc::clone(&certificate.server)))
             .transpose();
         let tls = session.map_err(io::Error::other)?.map(|session| Tls {
             session,
@@ -134,7 +139,7 @@ impl Tls {
             let _ = socket.write(b"-ERR this port needs TLS: use rediss://\r\n");
         }
         if let Ok(mut failures) = self.shared.failures.lock() {
-            *failures = Some((failures.as_ref().map_or(1, |it| it.0 + 1), error));
+            *failures = Some((failures.as_ref().map_or(1, |earlier| earlier.0 + 1), error));
         }
         Err(ErrorKind::InvalidData.into())
     }

@@ -87,11 +87,12 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     /// Whether new connections should wait in the listener's backlog for now. Otherwise clients without the password that keep reconnecting
     /// would displace each real one before its `AUTH` arrives.
     pub fn awaits_login(&self, now: Duration) -> bool {
-        let is_recent = |it: &Client<S>| it.first_served.is_none_or(|at| now < at + LOGIN_TIME);
+        let is_recent =
+            |client: &Client<S>| client.first_served.is_none_or(|at| now < at + LOGIN_TIME);
         self.clients.len() >= self.load.max_connections
             && self
                 .first_unauthenticated()
-                .is_some_and(|(_, it)| is_recent(it))
+                .is_some_and(|(_, client)| is_recent(client))
     }
 
     /// Notes a connection that could not be accepted, for example because the driver has no file descriptor left.
@@ -108,7 +109,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     fn first_unauthenticated(&self) -> Option<(&usize, &Client<S>)> {
         self.clients
             .iter()
-            .find(|(_, it)| !it.connection.is_authenticated())
+            .find(|(_, client)| !client.connection.is_authenticated())
     }
 
     /// Returns whether there was such a client. It cannot be waiting for a proposal or a read.

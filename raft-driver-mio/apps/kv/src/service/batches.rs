@@ -99,7 +99,7 @@ impl<H: Host> Writes<H> {
                 (0..self.queued.len()).for_each(|_| self.propose_first(1, host, now));
                 return;
             }
-            let sent: usize = self.in_flight.iter().map(|it| it.clients.len()).sum();
+            let sent: usize = self.in_flight.iter().map(|batch| batch.clients.len()).sum();
             self.busy = (sent + self.queued.len()).max(self.busy * 63 / 64);
             let mut size = 0;
             let fitting = self.queued.iter().take_while(|(_, command)| {
@@ -114,10 +114,10 @@ impl<H: Host> Writes<H> {
     fn propose_first(&mut self, count: usize, host: &mut H, now: Duration) {
         let known = host.peek(|store| {
             let is_refused = |(_, command): &(usize, Command)| {
-                Screen::new(store, self.time).is_some_and(|it| !it.accepts_all(command))
+                Screen::new(store, self.time).is_some_and(|screen| !screen.accepts_all(command))
             };
             let commands = self.queued.range(..count).enumerate();
-            let refused = commands.filter_map(|(at, it)| is_refused(it).then_some(at));
+            let refused = commands.filter_map(|(at, command)| is_refused(command).then_some(at));
             (
                 self.shared.capacity(store),
                 restore::allowance(store),
@@ -202,13 +202,17 @@ impl<H: Host> Writes<H> {
 
     /// Removes a disconnected client. Its command is not retried, unless it shares a batch with other clients.
     pub(super) fn forget(&mut self, host: &mut H, client: usize) {
-        self.queued.retain(|(it, _)| *it != client);
-        self.withheld.retain(|(it, _)| *it != client);
-        self.size = self.queued.iter().map(|(_, it)| it.size()).sum();
-        for (slot, _) in self.in_flight.iter_mut().flat_map(|it| &mut it.clients) {
-            slot.take_if(|it| *it == client);
+        self.queued.retain(|(other, _)| *other != client);
+        self.withheld.retain(|(other, _)| *other != client);
+        self.size = self.queued.iter().map(|(_, command)| command.size()).sum();
+        for (slot, _) in self
+            .in_flight
+            .iter_mut()
+            .flat_map(|batch| &mut batch.clients)
+        {
+            slot.take_if(|other| *other == client);
         }
-        let is_left = |batch: &mut Batch<H>| batch.clients.iter().all(|(it, _)| it.is_none());
+        let is_left = |batch: &mut Batch<H>| batch.clients.iter().all(|(other, _)| other.is_none());
         for batch in self.in_flight.extract_if(.., is_left) {
             let _ = host.abandon(batch.proposal);
         }
@@ -271,10 +275,10 @@ impl<H: Host> Reads<H> {
     }
 
     pub(super) fn forget(&mut self, client: usize) {
-        self.queued.retain(|it| *it != client);
+        self.queued.retain(|other| *other != client);
         // Keep a read even without clients: the host wakes the service only for the oldest one.
         for ReadBatch { clients, .. } in &mut self.in_flight {
-            clients.retain(|it| *it != client);
+            clients.retain(|other| *other != client);
         }
     }
 }

@@ -216,7 +216,7 @@ impl<S: Read + Write> Client<S> {
                     let drained = self
                         .dismissal
                         .as_mut()
-                        .map(|it| it.drain(&mut self.socket, buffer));
+                        .map(|dismissal| dismissal.drain(&mut self.socket, buffer));
                     match drained.transpose()? {
                         Some(Drain::Continue) => {}
                         Some(Drain::Wait) => return Ok(Served::Waits),
@@ -343,7 +343,7 @@ impl<S: Read + Write> Client<S> {
                 self.is_within_pipeline = true;
                 self.connection.answer(result);
             }
-            Err(error) => self.fail(error, |it| it.answer(result)),
+            Err(error) => self.fail(error, |connection| connection.answer(result)),
         }
     }
 
@@ -417,7 +417,7 @@ impl<S: Read + Write> Client<S> {
         let read = |()| host.peek(|store| self.connection.read(store, now));
         if let Err(refusal) = caught_up.and_then(read) {
             let error = CommandError::Refused(refusal);
-            self.fail(error, |it| it.refuse(&error));
+            self.fail(error, |connection| connection.refuse(&error));
         }
     }
 

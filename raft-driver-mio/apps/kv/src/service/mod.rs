@@ -263,8 +263,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
                     (None, _) => client.caught_up(outcome),
                     (Some(command), Ok(())) => {
                         let has_refused = host.peek(|store| {
-                            Screen::new(store, turn.now.cluster).is_some_and(|mut it| {
-                                client.refuse_writes(|write| it.refusal(write))
+                            Screen::new(store, turn.now.cluster).is_some_and(|mut screen| {
+                                client.refuse_writes(|write| screen.refusal(write))
                             })
                         });
                         if has_refused != Ok(true) {
@@ -318,7 +318,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             Ok(Served::Closed) | Err(_) => self.close(host, id),
         }
         if self.load.memory > self.settings.limits.clients {
-            let largest = self.clients.iter().max_by_key(|(_, it)| it.memory);
+            let largest = self.clients.iter().max_by_key(|(_, client)| client.memory);
             if let Some((&id, _)) = largest {
                 self.evict(host, id, "clients take too much memory");
             }

@@ -20,7 +20,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     fn drop_gone_clients(&mut self, host: &mut H) {
         let (has_leader, clients) = (host.has_leader(), self.clients.iter_mut());
         let gone: Vec<_> = clients
-            .filter_map(|(id, it)| it.is_gone(has_leader).then_some(*id))
+            .filter_map(|(id, client)| client.is_gone(has_leader).then_some(*id))
             .collect();
         if !gone.is_empty() {
             info!(target: TARGET, event = "kv_abandoned", clients = gone.len());
@@ -30,7 +30,10 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
         if !has_leader {
             self.writes.expire_batches_of_gone_clients();
-            let unread = self.clients.iter().filter(|(_, it)| it.may_hide_end());
+            let unread = self
+                .clients
+                .iter()
+                .filter(|(_, client)| client.may_hide_end());
             let unread: Vec<_> = unread.map(|(id, _)| *id).collect();
             unread.into_iter().for_each(|id| self.enqueue(id));
         }
@@ -39,7 +42,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     fn drop_dismissed_clients(&mut self, host: &mut H) {
         let clients = self.clients.iter_mut();
         let over: Vec<_> = clients
-            .filter_map(|(id, it)| it.dismissal.as_mut()?.is_over().then_some(*id))
+            .filter_map(|(id, client)| client.dismissal.as_mut()?.is_over().then_some(*id))
             .collect();
         over.into_iter().for_each(|id| self.close(host, id));
     }
@@ -65,12 +68,12 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         if self
             .clients
             .values()
-            .any(|it| it.connection.needs_contact())
+            .any(|client| client.connection.needs_contact())
             && let Some(reason) = self.watchers.lost_contact(host, now)
         {
             let clients = self.clients.iter_mut();
             let ended: Vec<_> = clients
-                .filter_map(|(id, it)| it.cut_off(reason).then_some(*id))
+                .filter_map(|(id, client)| client.cut_off(reason).then_some(*id))
                 .collect();
             warn!(target: TARGET, event = "kv_watches_ended", %reason, clients = ended.len());
             for id in ended {

@@ -55,7 +55,7 @@ impl Trie {
 
     fn remove_at(&mut self, path: &[Token], pattern: &Bytes) {
         let Some(&first) = path.first() else {
-            return self.patterns.retain(|it| it != pattern);
+            return self.patterns.retain(|other| other != pattern);
         };
         let Ok(at) = self.find(first) else {
             return;
@@ -147,7 +147,7 @@ impl<'a> Walk<'a> {
         let mut steps = 0;
         while let Some(next) = place.after(Token::Many) {
             steps += self.open.len() as u64;
-            let is_same = |it: &Place| std::ptr::eq(it.0, next.0) && it.1 == next.1;
+            let is_same = |place: &Place| std::ptr::eq(place.0, next.0) && place.1 == next.1;
             if self.open.iter().any(is_same) {
                 break;
             }
@@ -208,7 +208,9 @@ mod tests {
 
     fn trie<'a>(patterns: impl IntoIterator<Item = &'a Bytes>) -> Trie {
         let mut trie = Trie::default();
-        patterns.into_iter().for_each(|it| trie.insert(it));
+        patterns
+            .into_iter()
+            .for_each(|pattern| trie.insert(pattern));
         trie
     }
 
@@ -250,7 +252,9 @@ mod tests {
         for shape in ["config:#*", "*:#", "*fig:#:*", "[bc]onfig:#", "c*g:#"] {
             let [few, many] = [1, 5_000].map(|count| {
                 let pattern = |number| shape.replace('#', &format!("x{number}"));
-                let patterns: Vec<Bytes> = (0..count).map(|it| pattern(it)[..].into()).collect();
+                let patterns: Vec<Bytes> = (0..count)
+                    .map(|number| pattern(number)[..].into())
+                    .collect();
                 let (trie, mut steps) = (trie(&patterns), 1_000);
                 let mut walk = Walk::new(&trie);
                 walk.feed(b"config:xy", &mut steps).unwrap();

@@ -89,8 +89,10 @@ impl<H: Host> Watchers<H> {
         ];
         for (old, new) in watcher.interests.iter_mut().zip(new) {
             if let Some(new) = new.filter(|new| new != old) {
-                old.iter().for_each(|it| self.index.remove(it, client));
-                new.iter().for_each(|it| self.index.insert(it, client));
+                old.iter()
+                    .for_each(|interest| self.index.remove(interest, client));
+                new.iter()
+                    .for_each(|interest| self.index.insert(interest, client));
                 watcher.memory -= old.iter().map(Interest::memory).sum::<usize>();
                 watcher.memory += new.iter().map(Interest::memory).sum::<usize>();
                 *old = new;

@@ -74,7 +74,7 @@ impl Block {
         if change.key.len() <= MAX_COPIED_KEY_BYTES && !matches!(change.event, Event::Message(_)) {
             self.keys
                 .extend_from_slice(&std::mem::take(&mut change.key));
-            let is_same = |it: &Change| it.key.is_empty() && it.event == change.event;
+            let is_same = |other: &Change| other.key.is_empty() && other.event == change.event;
             known = self.patterns.iter().position(is_same);
         }
         let pattern = known.unwrap_or_else(|| {

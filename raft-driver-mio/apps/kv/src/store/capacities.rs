@@ -31,7 +31,7 @@ impl Capacities {
             return;
         }
         let node = NodeId(command.value);
-        self.0.retain(|(it, _)| *it != node);
+        self.0.retain(|(id, _)| *id != node);
         if command.memory != UNLIMITED {
             self.0.push((node, command.memory));
         }
@@ -48,7 +48,7 @@ impl Capacities {
         used: u64,
     ) -> Option<Command> {
         let capacity = capacity.unwrap_or(UNLIMITED).max(1);
-        let is_due = match self.0.iter().find(|(it, _)| *it == node) {
+        let is_due = match self.0.iter().find(|(id, _)| *id == node) {
             Some((_, announced)) => *announced != capacity,
             // A member with ample memory writes nothing to the log until its capacity could matter.
             None => capacity < Limits::default().memory || used > capacity / 4,
@@ -63,6 +63,6 @@ impl Capacities {
     /// The smallest capacity among the nodes that `counts` accepts.
     pub(super) fn smallest(&self, counts: impl Fn(NodeId) -> bool) -> u64 {
         let counted = self.0.iter().filter(|(node, _)| counts(*node));
-        counted.fold(UNLIMITED, |least, (_, it)| least.min(*it))
+        counted.fold(UNLIMITED, |least, (_, capacity)| least.min(*capacity))
     }
 }

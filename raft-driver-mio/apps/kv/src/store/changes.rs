@@ -57,7 +57,7 @@ impl Changes {
         self.last = id;
         self.size += change.size();
         self.count += 1;
-        if self.blocks.back().is_none_or(|it| it.is_full()) {
+        if self.blocks.back().is_none_or(|block| block.is_full()) {
             self.blocks.push_back(Arc::default());
         }
         if let Some(block) = self.blocks.back_mut().map(Arc::make_mut) {
@@ -94,7 +94,7 @@ impl Changes {
 
     /// Removes the changes after `last`, to roll back a transaction.
     pub(super) fn undo_after(&mut self, last: ChangeId) {
-        while let Some(block) = self.blocks.pop_back_if(|it| it.last() > last) {
+        while let Some(block) = self.blocks.pop_back_if(|block| block.last() > last) {
             self.count -= block.len();
             self.size -= block.size;
             for kept in block.from(0) {
@@ -138,7 +138,7 @@ struct Saved {
 impl From<Changes> for Saved {
     fn from(changes: Changes) -> Self {
         let (mut kept, mut size, mut forgotten) = (Vec::new(), 0, changes.forgotten);
-        for change in changes.blocks.iter().flat_map(|it| it.from(0)).rev() {
+        for change in changes.blocks.iter().flat_map(|block| block.from(0)).rev() {
             let (id, change) = (change.id, change.to_change());
             size += change.size();
             let is_flushed = matches!(
@@ -206,12 +206,12 @@ mod tests {
             let read = changes
                 .after(*id)
                 .unwrap()
-                .map(|it| (it.id, it.to_change()));
+                .map(|change| (change.id, change.to_change()));
             assert!(read.eq(model[at + 1..].iter().cloned()));
         }
         assert_eq!(
             changes.size,
-            model.iter().map(|(_, it)| it.size()).sum::<usize>()
+            model.iter().map(|(_, change)| change.size()).sum::<usize>()
         );
         changes.advance(1, 0, 0);
         assert_eq!(changes.last(), ChangeId::default(), "a new log has new ids");

@@ -73,7 +73,7 @@ impl Image<StoredReplies, Unwritten> {
             changes: data.changes.clone(),
             replies: replies.clone(),
             entries: Unwritten(Cell::new(data.keys.clone())),
-            horizon: Some(data.keys.horizon).filter(|it| *it > 0),
+            horizon: Some(data.keys.horizon).filter(|horizon| *horizon > 0),
             tokens,
             capacities: capacities.clone(),
         }
@@ -181,7 +181,10 @@ impl Serialize for Unwritten {
         let mut list = serializer.serialize_seq(Some(keys.entries.len()))?;
         std::mem::take(&mut keys.entries).consume(|hashes, leaf| {
             // Touch all values in a tight loop, so that the CPU loads them in parallel.
-            black_box(leaf.iter().fold(0, |sum, (_, it)| sum ^ it.value.touch()));
+            black_box(
+                leaf.iter()
+                    .fold(0, |sum, (_, entry)| sum ^ entry.value.touch()),
+            );
             for (hash, (name, entry)) in hashes.iter().zip(leaf) {
                 let unix = || keys.unix_expiry(&Key::stored(*hash, name.clone()), entry);
                 list.serialize_element(&Saved {

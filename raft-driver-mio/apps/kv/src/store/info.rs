@@ -55,9 +55,10 @@ pub(super) fn info(
         ),
     ];
     let is_wanted = |name: &str| {
-        let mut sections = sections.iter().map(|it| it.to_ascii_lowercase());
+        let mut sections = sections.iter().map(|section| section.to_ascii_lowercase());
         let all = ["all", "default", "everything"];
-        sections.any(|it| all.contains(&it.as_str()) || it == name.to_ascii_lowercase())
+        sections
+            .any(|section| all.contains(&section.as_str()) || section == name.to_ascii_lowercase())
     };
     let mut text = String::new();
     for (name, mut content) in all {

@@ -131,7 +131,11 @@ impl Keys {
     }
 
     pub(super) fn is_overdue(&self, key: &Key) -> bool {
-        self.overdue > 0 && self.entries.get(key).is_some_and(|it| !self.is_live(it))
+        self.overdue > 0
+            && self
+                .entries
+                .get(key)
+                .is_some_and(|entry| !self.is_live(entry))
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -193,8 +193,12 @@ impl Store {
             Write::Set(Set { key, get: true, .. })
             | Write::Expire { key, get: true, .. }
             | Write::Take { key }
-            | Write::Read(Read::Get(key)) => self.data.keys.get(key).map_or(0, |it| it.value.len()),
-            Write::Transaction { steps, .. } => steps.iter().map(|it| self.largest_reply(it)).sum(),
+            | Write::Read(Read::Get(key)) => {
+                self.data.keys.get(key).map_or(0, |entry| entry.value.len())
+            }
+            Write::Transaction { steps, .. } => {
+                steps.iter().map(|step| self.largest_reply(step)).sum()
+            }
             _ => 0,
         };
         content + Reply::OK.size()

@@ -15,7 +15,7 @@ const MIB: u64 = 1 << 20;
 pub(super) fn announce(server: &mut Server, node: u64, capacity: Option<u64>) -> bool {
     let member = &mut server.host.member;
     let command = member.replica.state().announcement(NodeId(node), capacity);
-    command.map(|it| member.propose(it)).is_some()
+    command.map(|command| member.propose(command)).is_some()
 }
 
 pub(super) fn connected() -> Server {
@@ -121,7 +121,7 @@ fn recent_changes_stay_within_a_small_memory_limit() {
 fn the_plan_is_the_one_in_the_manual() {
     let row = |total| {
         let plan = MemoryPlan::new(total * MIB);
-        let [clients, request] = [plan.clients, plan.request].map(|it| it as u64 / MIB);
+        let [clients, request] = [plan.clients, plan.request].map(|bytes| bytes as u64 / MIB);
         (plan.capacity / MIB, clients, request, plan.connections)
     };
     assert_eq!(row(128), (24, 8, 1, 2_048));

@@ -110,8 +110,14 @@ fn subscribers_share_a_large_message() {
         client.changed();
         client.peek(member.replica.state(), &member.now);
     }
-    assert!(clients.iter().map(|it| it.memory()).sum::<usize>() < 1_000_000);
-    let expected = ["n*", "ne*"].map(|it| bulk(&["pmessage", it, "news", &message]));
+    assert!(
+        clients
+            .iter()
+            .map(|connection| connection.memory())
+            .sum::<usize>()
+            < 1_000_000
+    );
+    let expected = ["n*", "ne*"].map(|pattern| bulk(&["pmessage", pattern, "news", &message]));
     assert!(member.send(&mut clients[0], b"") == expected.concat());
 }
 

@@ -195,8 +195,8 @@ fn clients_that_wait_on_a_member_without_contact_get_an_error() {
     member.run(&mut subscriber, "HELLO 3\nSUBSCRIBE news");
     subscriber.receive(b"INCR a\n");
     assert!(matches!(subscriber.next(&member.now), Next::Propose(_)));
-    let affected =
-        [&mut reader, &mut subscriber, &mut other].map(|it| it.cut_off(Refusal::NoLeader));
+    let affected = [&mut reader, &mut subscriber, &mut other]
+        .map(|connection| connection.cut_off(Refusal::NoLeader));
     assert_eq!(affected, [true, true, false]);
     let reply = member.run(&mut reader, "PING");
     assert!(

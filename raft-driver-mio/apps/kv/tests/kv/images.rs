@@ -10,7 +10,7 @@ use super::member::Member;
 /// How long this thread has waited for a CPU that other threads were using. That time is not counted against the store.
 fn waited() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    let nanos = text.split(' ').nth(1).and_then(|it| it.parse().ok());
+    let nanos = text.split(' ').nth(1).and_then(|word| word.parse().ok());
     Duration::from_nanos(nanos.unwrap_or(0))
 }
 

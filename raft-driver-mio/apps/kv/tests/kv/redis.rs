@@ -23,7 +23,7 @@ impl Redis {
     fn start(name: &str) -> Option<Self> {
         // Some distributions install Valkey under this name, and it words some errors differently.
         let version = Command::new("redis-server").arg("--version").output();
-        if !version.is_ok_and(|it| it.stdout.starts_with(b"Redis")) {
+        if !version.is_ok_and(|output| output.stdout.starts_with(b"Redis")) {
             testkit::skip::skip("the redis-server of Redis");
             return None;
         }

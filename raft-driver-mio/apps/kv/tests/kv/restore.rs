@@ -17,7 +17,7 @@ fn run(member: &mut Member<'_>, line: &str) -> String {
 fn advance(member: &mut Member<'_>, request: &mut Request, count: usize) -> Option<Outcome> {
     (0..count).find_map(|_| {
         let reply = run(member, &format!("'{}'", request.command().1.join("' '")));
-        request.replied(reply.lines().last().filter(|it| *it != "$-1"))
+        request.replied(reply.lines().last().filter(|line| *line != "$-1"))
     })
 }
 
@@ -86,7 +86,7 @@ fn a_restore_outlasts_the_wait_for_conditions() {
 #[test]
 fn the_mark_expires_until_keys_may_have_been_written_and_never_afterwards() {
     let (mut member, mut first) = (Member::new(), Request::permanent(1));
-    let is_permanent = |it: &mut Member<'_>| run(it, &format!("TTL {MARK}")) == ":-1\r\n";
+    let is_permanent = |member: &mut Member<'_>| run(member, &format!("TTL {MARK}")) == ":-1\r\n";
     assert_eq!(advance(&mut member, &mut first, 10), None);
     assert!(!is_permanent(&mut member));
     assert_eq!(

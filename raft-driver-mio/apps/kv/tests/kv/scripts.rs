@@ -55,7 +55,7 @@ fn lock_scripts_have_their_effects_and_replies() {
                 );
                 (reply, member.ask(&mut client, &["TTL", "lock"]))
             });
-            let replies = seen.each_ref().map(|it| it.0.as_str()).join(" ");
+            let replies = seen.each_ref().map(|pair| pair.0.as_str()).join(" ");
             assert_eq!(format!("{replies} {}", seen[2].1), *expected, "{script}");
             assert_eq!([&seen[0].1, &seen[1].1], [":-2", ":50"], "{script}");
         }

@@ -26,7 +26,7 @@ fn led_by(id: u64) -> Leader {
 /// The strings and other values that a client has received.
 fn heard(server: &Server, id: usize) -> String {
     let output = server.output(id);
-    let words = output.lines().filter(|it| !it.starts_with(['*', '$']));
+    let words = output.lines().filter(|line| !line.starts_with(['*', '$']));
     words.collect::<Vec<_>>().join("|")
 }
 

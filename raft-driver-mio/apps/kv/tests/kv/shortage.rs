@@ -100,7 +100,7 @@ fn assert_refused(report: Command, commands: &str) {
 
 #[test]
 fn only_writes_that_need_no_memory_enter_the_log() {
-    let replacements = REPLACE_VALUES.map(|it| (it, "+OK"));
+    let replacements = REPLACE_VALUES.map(|command| (command, "+OK"));
     for (commands, expected) in NEED_NO_MEMORY.into_iter().chain(replacements) {
         let reply = outcome(report(7, &[900]), commands).0;
         assert_eq!(reply, expected, "{commands}");
@@ -141,7 +141,7 @@ fn a_pipeline_continues_around_its_refused_writes() {
     report_shortage(server, 1);
     let pipeline = "SET x 1\nINCR n\nSET a >\nSTRLEN a\nDEL b\nSET b <\nSET a <\nSET y 1\nDBSIZE";
     let replies = run(server, &expand(pipeline));
-    let words = replies.lines().filter_map(|it| it.split(' ').next());
+    let words = replies.lines().filter_map(|line| line.split(' ').next());
     let words = Vec::from_iter(words).join(" ");
     assert_eq!(words, "-OOM :2 -OOM :100 :1 -OOM +OK -OOM :2");
 }
@@ -249,7 +249,9 @@ fn freed_by(template: &str, length: usize, is_short: bool) -> i64 {
     let set = |member: &mut Member, template: &str, value: &str| {
         let mut client = member.connect();
         for line in template.lines() {
-            let words = line.split(' ').map(|it| if it == "#" { value } else { it });
+            let words = line
+                .split(' ')
+                .map(|word| if word == "#" { value } else { word });
             member.ask(&mut client, &Vec::from_iter(words));
         }
         assert!(member.ask(&mut client, &["GET", "a"]) == format!("${} {value}", value.len()));

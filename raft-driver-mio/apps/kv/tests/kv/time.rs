@@ -79,7 +79,7 @@ fn a_command_removes_a_bounded_number_of_keys() {
         let info = member.run(&mut connection, "INFO stats");
         removed.extend(
             info.lines()
-                .filter_map(|it| it.strip_prefix("expired_keys:"))
+                .filter_map(|line| line.strip_prefix("expired_keys:"))
                 .map(String::from),
         );
     }

@@ -104,7 +104,7 @@ fn old_and_new_members_agree_through_an_upgrade() {
 
 /// A request with one `SET`, whose variant has this name and these further fields.
 fn request_with(variant: &str, fields: &[(&str, u8)]) -> Vec<u8> {
-    let text = |it: &str| [&[0xa0 + it.len() as u8], it.as_bytes()].concat();
+    let text = |string: &str| [&[0xa0 + string.len() as u8], string.as_bytes()].concat();
     let mut bytes =
         b"\x84\xa4from\x81\xa7Session\x01\xa8answered\x00\xa6strict\x90\xa8commands\x91\x92\x00"
             .to_vec();

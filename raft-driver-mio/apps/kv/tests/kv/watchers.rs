@@ -106,7 +106,11 @@ fn clients_learn_of_changes_that_were_discarded_before_they_were_examined() {
 
 #[test]
 fn a_client_with_very_many_or_very_costly_names_still_gets_its_changes() {
-    let names = |prefix: &str| (0..300).map(|it| format!(" {prefix}{it}")).collect();
+    let names = |prefix: &str| {
+        (0..300)
+            .map(|number| format!(" {prefix}{number}"))
+            .collect()
+    };
     let [channels, streams]: [String; 2] = ["c", "changes:c"].map(names);
     let lines = [
         format!("SUBSCRIBE{channels}"),

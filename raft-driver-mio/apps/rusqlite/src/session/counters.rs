@@ -25,7 +25,11 @@ impl Counters {
     ///
     /// `readers` names the tables, views and triggers whose definitions call `changes()`.
     pub(super) fn check_count(&self, sql: &str, readers: &[String]) -> Result<(), Error> {
-        let uses_reader = || readers.iter().any(|it| text::find(sql, &[it]).is_some());
+        let uses_reader = || {
+            readers
+                .iter()
+                .any(|reader| text::find(sql, &[reader]).is_some())
+        };
         match self.has_internal_count && (reads_changes(sql) || uses_reader()) {
             true => refuse(WRONG_COUNT),
             false => Ok(()),
@@ -53,7 +57,7 @@ impl Counters {
         } else if let Some(table) = text::changed_table(sql) {
             self.has_internal_rowid |= virtual_tables
                 .iter()
-                .any(|it| it.eq_ignore_ascii_case(table));
+                .any(|name| name.eq_ignore_ascii_case(table));
         }
         Ok(())
     }
@@ -64,7 +68,7 @@ pub(super) fn reads_changes(statement: &str) -> bool {
     let has = |word: &str, count| {
         text::tokens(statement)
             .take(count)
-            .any(|it| it.eq_ignore_ascii_case(word))
+            .any(|token| token.eq_ignore_ascii_case(word))
     };
     text::calls_counter(statement, "changes")
         && (!text::begins_with(statement, &["create"])

@@ -70,7 +70,7 @@ pub(super) fn refuse_counters(db: &Connection, state: &Arc<Mutex<State>>) -> Res
 
 /// Uses the command's clock and random numbers in place of the host's. Without them, their functions are refused.
 fn evaluate(run: &mut Run, dates: &mut Dates, name: &str, call: &Context) -> Result<Value> {
-    let now = run.inputs.map(|it| it.0);
+    let now = run.inputs.map(|inputs| inputs.0);
     let mut date = |name, now| dates.call(name, call, now);
     match (name, run.generator(), now) {
         // As in SQLite, `abs(random())` cannot overflow.
@@ -115,13 +115,13 @@ impl Dates {
         }
         self.key.clear();
         self.key.extend(name.as_bytes());
-        for value in (0..call.len()).map(|it| call.get_raw(it)) {
+        for value in (0..call.len()).map(|index| call.get_raw(index)) {
             let (kind, number, bytes) = match value {
                 ValueRef::Null => (0, 0, &[][..]),
-                ValueRef::Integer(it) => (1, it as u64, &[][..]),
-                ValueRef::Real(it) => (2, it.to_bits(), &[][..]),
-                ValueRef::Text(it) => (3, it.len() as u64, it),
-                ValueRef::Blob(it) => (4, it.len() as u64, it),
+                ValueRef::Integer(number) => (1, number as u64, &[][..]),
+                ValueRef::Real(number) => (2, number.to_bits(), &[][..]),
+                ValueRef::Text(bytes) => (3, bytes.len() as u64, bytes),
+                ValueRef::Blob(bytes) => (4, bytes.len() as u64, bytes),
             };
             if self.key.len() + bytes.len() > MAX_CALL {
                 return date(&self.originals, name, call, &self.now);
@@ -144,12 +144,12 @@ impl Dates {
 
 /// Calls SQLite's own date function, with the command's time wherever it would read the clock.
 fn date(originals: &Connection, name: &str, call: &Context, now: &str) -> Result<Value> {
-    let mut values = Vec::from_iter((0..call.len()).map(|it| call.get_raw(it)));
+    let mut values = Vec::from_iter((0..call.len()).map(|index| call.get_raw(index)));
     let time = usize::from(name == "strftime");
     for index in time..call.len() {
         // SQLite also reads a blob as text, and only up to a zero byte.
         let bytes = call.get_raw(index).as_bytes().unwrap_or_default();
-        let word = bytes.split(|it| *it == 0).next().unwrap_or_default();
+        let word = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
         let is_time = index == time || name == "timediff";
         match &word.to_ascii_lowercase()[..] {
             b"localtime" | b"utc" if !is_time => return refuse(TIME_ZONE),

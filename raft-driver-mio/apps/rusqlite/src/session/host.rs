@@ -65,7 +65,7 @@ fn failed_call() -> Option<i32> {
     let error = io::Error::last_os_error();
     match error.kind() {
         NotFound | AlreadyExists | Interrupted | WouldBlock | TimedOut | BrokenPipe => None,
-        _ => (error.raw_os_error()).filter(|it| *it != 0 && !OUT_OF_RANGE.contains(it)),
+        _ => (error.raw_os_error()).filter(|code| *code != 0 && !OUT_OF_RANGE.contains(code)),
     }
 }
 
@@ -158,7 +158,7 @@ impl<P: Procedure> Guarded<P> {
         }
         let is_migration = matches!(work, Work::Migrate(..));
         let is_in_memory = self.state().temp_store.is_some();
-        let is_full = (result.as_ref()).is_err_and(|it| it.code() == Some(ffi::SQLITE_FULL));
+        let is_full = (result.as_ref()).is_err_and(|error| error.code() == Some(ffi::SQLITE_FULL));
         let result = match result {
             // SQLite reports that as a full disk, for which all members would wait for ever.
             _ if is_full && (!seen.any || is_in_memory) => {
@@ -205,7 +205,7 @@ impl<P: Procedure> Guarded<P> {
     pub(super) fn restart_in_memory(&self) -> io::Result<Written<P>> {
         let dir = Path::new(self.db.path().unwrap_or_default()).with_file_name("");
         let probe =
-            tempfile::tempfile_in(dir).and_then(|mut it| it.write_all(&vec![1; PROBE_SIZE]));
+            tempfile::tempfile_in(dir).and_then(|mut file| file.write_all(&vec![1; PROBE_SIZE]));
         probe.map_err(classify)?;
         let restart = || {
             self.abandon_batch()?;
@@ -219,7 +219,7 @@ impl<P: Procedure> Guarded<P> {
     /// Call this between two batches.
     pub(super) fn return_to_files(&self) -> rusqlite::Result<()> {
         let usual = self.state().temp_store.take();
-        usual.map_or(Ok(()), |it| self.set_storage(it, true))
+        usual.map_or(Ok(()), |storage| self.set_storage(storage, true))
     }
 
     /// The files of the temporary database keep their size until they are closed. Call this between two batches.
@@ -238,7 +238,7 @@ impl<P: Procedure> Guarded<P> {
         self.db.execute_batch(&sql)?;
         // A change of `temp_store` drops them.
         if !self.db.table_exists(Some("temp"), "raft_reset")? {
-            (TEMP_TABLES.iter()).try_for_each(|it| self.db.execute_batch(it))?;
+            (TEMP_TABLES.iter()).try_for_each(|sql| self.db.execute_batch(sql))?;
         }
         self.reload()
     }
@@ -276,14 +276,14 @@ fn is_shared(error: &rusqlite::Error, seen: &Seen, is_migration: bool) -> bool {
 /// Decoders that work in memory return `io::Error` too, but only a system call gives it a code. An error of SQLite inside one shows by
 /// itself, unless a limit on SQLite's heap has caused it.
 fn comes_from_host(error: &io::Error) -> bool {
-    let payload = error.get_ref().map(|it| it as &dyn std::error::Error);
-    let mut causes = std::iter::successors(payload, |it| (*it).source());
+    let payload = error.get_ref().map(|inner| inner as &dyn std::error::Error);
+    let mut causes = std::iter::successors(payload, |cause| (*cause).source());
     error.raw_os_error().is_some()
-        || causes.any(|it| {
-            let code = it
+        || causes.any(|cause| {
+            let code = cause
                 .downcast_ref::<ffi::Error>()
-                .map(|it| it.extended_code.get());
-            it.downcast_ref().is_some_and(comes_from_host)
+                .map(|error| error.extended_code.get());
+            cause.downcast_ref().is_some_and(comes_from_host)
                 || code == Some(ffi::SQLITE_NOMEM) && has_heap_limit()
         })
 }
@@ -291,6 +291,6 @@ fn comes_from_host(error: &io::Error) -> bool {
 /// Any connection of the process can set one.
 pub(super) fn has_heap_limit() -> bool {
     Connection::open_in_memory()
-        .and_then(|it| it.query_row("PRAGMA hard_heap_limit", [], |row| row.get(0)))
+        .and_then(|connection| connection.query_row("PRAGMA hard_heap_limit", [], |row| row.get(0)))
         != Ok(0)
 }

@@ -52,18 +52,18 @@ fn lines(script: &str) -> impl Iterator<Item = (usize, &str)> {
     let all = script.trim_start_matches('\u{feff}').trim_end().lines();
     (1..)
         .zip(all.map(str::trim))
-        .skip_while(|it| it.1.is_empty())
+        .skip_while(|line| line.1.is_empty())
 }
 
 pub(crate) fn is_same(applied: &str, script: &str) -> bool {
     lines(applied)
-        .map(|it| it.1)
-        .eq(lines(script).map(|it| it.1))
+        .map(|line| line.1)
+        .eq(lines(script).map(|line| line.1))
 }
 
 /// Describes the first line of `script` that was edited.
 pub(crate) fn first_difference(applied: &str, script: &str) -> Option<String> {
-    let mut old_lines = lines(applied).map(|it| it.1);
+    let mut old_lines = lines(applied).map(|line| line.1);
     for (number, new) in lines(script) {
         match old_lines.next() {
             Some(old) if old == new => {}
@@ -73,13 +73,13 @@ pub(crate) fn first_difference(applied: &str, script: &str) -> Option<String> {
                     .zip(new.chars())
                     .take_while(|(a, b)| a == b)
                     .count();
-                let [old, new] = [old, new].map(|it| excerpt(it, common));
+                let [old, new] = [old, new].map(|line| excerpt(line, common));
                 return Some(format!("Line {number} was {old:?}, and is now {new:?}"));
             }
             None => return Some(format!("Line {number} is new: {:?}", excerpt(new, 0))),
         }
     }
-    let missing = excerpt(old_lines.find(|it| !it.is_empty())?, 0);
+    let missing = excerpt(old_lines.find(|line| !line.is_empty())?, 0);
     Some(format!("It now ends before the line {missing:?}"))
 }
 
@@ -191,7 +191,7 @@ impl<P: Procedure> Guarded<P> {
 
     /// Releases up to 0.1.8 have failed on this, because their SQLite copied the comment into the table's definition. So it must still fail.
     fn check_added_column(&self, table: &str, sql: &str) -> Result<(), Error> {
-        let adds = text::tokens(sql).any(|it| it.eq_ignore_ascii_case("add"));
+        let adds = text::tokens(sql).any(|token| token.eq_ignore_ascii_case("add"));
         if !adds || !text::ends_with_open_comment(sql) {
             Ok(())
         } else if self.state().run.rehearsal.is_some() {
@@ -240,8 +240,8 @@ impl<P: Procedure> Guarded<P> {
         let altered: Option<i64> = altered.map(row_of).transpose()?;
         let ambiguous = || {
             altered
-                .map(|it| {
-                    db.query_row(AMBIGUOUS_COLUMNS, [it], |row| {
+                .map(|table| {
+                    db.query_row(AMBIGUOUS_COLUMNS, [table], |row| {
                         row.get::<_, Option<String>>(0)
                     })
                 })

@@ -229,7 +229,7 @@ impl<P: Procedure> Guarded<P> {
         // A virtual table may remember an error.
         let is_usual = error
             .code()
-            .is_none_or(|it| it & 0xff == ffi::SQLITE_CONSTRAINT);
+            .is_none_or(|code| code & 0xff == ffi::SQLITE_CONSTRAINT);
         let is_remembered = !is_usual && !self.state().schema.virtual_tables.is_empty();
         self.state().has_changed_caches |= is_remembered || run.is_out_of_steps();
         // Some flags, such as `defer_foreign_keys`, last until the end of the transaction.
@@ -279,7 +279,9 @@ impl<P: Procedure> Guarded<P> {
         }
         P::connect(&db)?;
         if writes {
-            TEMP_TABLES.iter().try_for_each(|it| db.execute_batch(it))?;
+            TEMP_TABLES
+                .iter()
+                .try_for_each(|sql| db.execute_batch(sql))?;
             db.set_limit(Limit::SQLITE_LIMIT_LENGTH, state::MAX_VALUE as i32)?;
             db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
             // Only a virtual table itself can write to the tables that store it.
@@ -317,7 +319,7 @@ impl<P: Procedure> Guarded<P> {
     ) -> io::Result<Written<P>> {
         check_revision(command.revision).map_err(io::Error::other)?;
         let checks = self.begin(command, at, pass).map_err(failure)?;
-        let result = (self.traced(checks, |it| it.work(command, at))).map_err(failure)?;
+        let result = (self.traced(checks, |session| session.work(command, at))).map_err(failure)?;
         host::note();
         reset_cause();
         let mut run = mem::take(&mut self.state().run);

@@ -34,7 +34,10 @@ impl<P: Procedure> Guarded<P> {
     fn error_of(&self, message: &str) -> Error {
         let text = format!("the procedure has panicked: {message}");
         let is_repeated = self.state().temp_store.is_some();
-        match OS_ERRORS.iter().find_map(|it| number_after(message, it)) {
+        match OS_ERRORS
+            .iter()
+            .find_map(|prefix| number_after(message, prefix))
+        {
             // The first backtrace of a process reads files, and so changes `errno`. A second run does not.
             Some(code) if !is_repeated => host::doubt(code),
             Some(code) if host::has_discarded(code) => {
@@ -52,6 +55,8 @@ impl<P: Procedure> Guarded<P> {
 
 fn number_after(message: &str, prefix: &str) -> Option<i32> {
     let rest = message.rsplit_once(prefix)?.1;
-    let number = rest.split(|it: char| !it.is_ascii_digit()).next()?;
-    number.parse().ok().filter(|it| *it != 0)
+    let number = rest
+        .split(|character: char| !character.is_ascii_digit())
+        .next()?;
+    number.parse().ok().filter(|code| *code != 0)
 }

@@ -49,7 +49,9 @@ impl<P: Procedure> Pooled<P> {
         cancellation: Option<Cancellation>,
         look: impl FnOnce(&Connection) -> Result<T>,
     ) -> Result<T, Error> {
-        cancellation.iter().for_each(|it| it.run_on(Some(&self.db)));
+        cancellation
+            .iter()
+            .for_each(|cancellation| cancellation.run_on(Some(&self.db)));
         self.state().run = Run {
             mode: Mode::Read,
             max_steps: Some(P::MAX_STEPS),
@@ -58,7 +60,9 @@ impl<P: Procedure> Pooled<P> {
         };
         let result = look(&self.db);
         let run = mem::take(&mut self.state().run);
-        run.cancellation.iter().for_each(|it| it.run_on(None));
+        run.cancellation
+            .iter()
+            .for_each(|cancellation| cancellation.run_on(None));
         self.state().was_cancelled = run.is_cancelled();
         let result = result.map_err(|error| {
             self.note(&error);

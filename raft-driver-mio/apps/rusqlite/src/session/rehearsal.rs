@@ -66,7 +66,7 @@ pub(crate) fn rehearse<P: Procedure>(
     let copy = Guarded::<P>::scratch()?;
     copy.db.execute_batch(INTERNAL_TABLES)?;
     // This fails for our own tables, which it already has.
-    definitions.iter().for_each(|it| _ = copy.try_script(it));
+    definitions.iter().for_each(|sql| _ = copy.try_script(sql));
     let known = copy.faults()?;
     let (mut rehearsed, mut failure) = (Vec::new(), None);
     for (number, script) in scripts {
@@ -88,7 +88,7 @@ pub(crate) fn rehearse<P: Procedure>(
             revision,
             creates_rtree: findings.creates_rtree,
         });
-        match result.map_err(|it| it.within(format_args!("migration {number}"))) {
+        match result.map_err(|error| error.within(format_args!("migration {number}"))) {
             Ok(()) => {}
             Err(error @ Error::Refused(_)) => return Err(error),
             Err(error) => {
@@ -109,10 +109,13 @@ pub(crate) fn rehearse<P: Procedure>(
 
 /// A script may rename or rebuild a table that already has a fault, so only a greater number of faults of one kind is new.
 fn first_new<'a>(all: &'a [Fault], known: &[Fault]) -> Option<&'a Fault> {
-    let count =
-        |list: &[Fault], fault: &Fault| list.iter().filter(|it| it.kind() == fault.kind()).count();
-    let has_grown = |it: &&Fault| count(all, it) > count(known, it);
-    (all.iter().filter(has_grown)).min_by_key(|it| known.contains(it))
+    let count = |list: &[Fault], fault: &Fault| {
+        list.iter()
+            .filter(|other| other.kind() == fault.kind())
+            .count()
+    };
+    let has_grown = |fault: &&Fault| count(all, fault) > count(known, fault);
+    (all.iter().filter(has_grown)).min_by_key(|fault| known.contains(fault))
 }
 
 impl<P: Procedure> Guarded<P> {
@@ -150,8 +153,9 @@ impl<P: Procedure> Guarded<P> {
             ] {
                 let reasons = self.reasons_to_fail(&sql, &impure).into_iter();
                 // A view needs no trigger for every kind of write.
-                let reasons = reasons
-                    .filter(|it| *it != format!("cannot modify {name} because it is a view"));
+                let reasons = reasons.filter(|reason| {
+                    *reason != format!("cannot modify {name} because it is a view")
+                });
                 faults.extend(reasons.map(|reason| Fault {
                     write: format!("{kind} {name}"),
                     reason,
@@ -168,7 +172,8 @@ impl<P: Procedure> Guarded<P> {
                 Err(error) => return vec![error.message()],
             };
         // Each trigger has a program of its own, with its own registers.
-        let calls = (program.chunk_by(|_, next| next.address > 0)).flat_map(|it| calls(it, impure));
+        let calls = (program.chunk_by(|_, next| next.address > 0))
+            .flat_map(|instructions| calls(instructions, impure));
         let refusal = |(name, arguments): (&str, Vec<Option<&str>>)| {
             let call = format!("SELECT {name}({})", vec!["?"; arguments.len()].join(","));
             match self.as_write(|db| db.query_row(&call, params_from_iter(arguments), |_| Ok(()))) {
@@ -216,8 +221,11 @@ fn calls<'a>(
     program: &'a [Instruction],
     functions: &'a [(String, i32)],
 ) -> Vec<(&'a str, Vec<Option<&'a str>>)> {
-    let strings = program.iter().filter(|it| it.opcode == "String8");
-    let strings = BTreeMap::from_iter(strings.map(|it| (it.p2, &*it.text)));
+    let strings = program
+        .iter()
+        .filter(|instruction| instruction.opcode == "String8");
+    let strings =
+        BTreeMap::from_iter(strings.map(|instruction| (instruction.p2, &*instruction.text)));
     let call = |instruction: &Instruction| {
         let (name, arity) = (functions.iter())
             .find(|(name, arity)| instruction.text == format!("{name}({arity})"))?;
@@ -230,6 +238,7 @@ fn calls<'a>(
         };
         Some((&**name, (0..count).map(argument).collect()))
     };
-    let is_call = |it: &&Instruction| matches!(&*it.opcode, "Function" | "PureFunc");
+    let is_call =
+        |instruction: &&Instruction| matches!(&*instruction.opcode, "Function" | "PureFunc");
     program.iter().filter(is_call).filter_map(call).collect()
 }

@@ -69,7 +69,7 @@ const REMEDIES: [(&str, &str); 5] = [
 pub(super) fn explain(error: Error) -> Error {
     let message = error.message();
     let is_from_trigger = error.code() == Some(rusqlite::ffi::SQLITE_CONSTRAINT_TRIGGER);
-    match REMEDIES.iter().find(|it| message.contains(it.0)) {
+    match REMEDIES.iter().find(|remedy| message.contains(remedy.0)) {
         Some((_, remedy)) if matches!(error, Error::Sql(_)) && !is_from_trigger => {
             Error::Refused(format!("{message}: {remedy}"))
         }
@@ -102,12 +102,13 @@ pub(crate) fn reword_error(error: Error) -> Error {
 }
 
 fn lists(list: &str, name: &str) -> bool {
-    list.split(' ').any(|it| it.eq_ignore_ascii_case(name))
+    list.split(' ')
+        .any(|listed| listed.eq_ignore_ascii_case(name))
 }
 
 /// SQLite calls this for each action of a statement, while it compiles it.
-pub(super) fn authorize(state: &mut State, it: AuthContext) -> Authorization {
-    let verdict = match (state.run.mode, it.action) {
+pub(super) fn authorize(state: &mut State, context: AuthContext) -> Authorization {
+    let verdict = match (state.run.mode, context.action) {
         // FTS5 asks whether another connection has written, which none does. The value would differ between members.
         (
             _,
@@ -118,10 +119,12 @@ pub(super) fn authorize(state: &mut State, it: AuthContext) -> Authorization {
         ) if state.writes => Ok(Ignore),
         (Mode::Own, _) => Ok(Allow),
         _ if state.run.is_cancelled() => Ok(Deny),
-        (Mode::Migrate, _) if state.run.revision >= TEMP_REVISION && is_in_temp(&it) => {
-            in_temp(state, it)
+        (Mode::Migrate, _) if state.run.revision >= TEMP_REVISION && is_in_temp(&context) => {
+            in_temp(state, context)
         }
-        (_, Insert { .. } | Pragma { .. }) if it.database_name == Some("temp") => Err(TEMP.into()),
+        (_, Insert { .. } | Pragma { .. }) if context.database_name == Some("temp") => {
+            Err(TEMP.into())
+        }
         // rusqlite reports an ATTACH of a computed name as unknown.
         (_, Attach { .. } | Detach { .. } | Unknown { .. }) => Err(ATTACH.into()),
         (Mode::Migrate, Transaction { operation })
@@ -143,8 +146,8 @@ pub(super) fn authorize(state: &mut State, it: AuthContext) -> Authorization {
             Ok(Ignore)
         }
         (Mode::Read | Mode::Analyze, _) => Ok(Allow),
-        (Mode::Write, _) => in_write(state, it),
-        (Mode::Migrate, _) => in_migration(state, it),
+        (Mode::Write, _) => in_write(state, context),
+        (Mode::Migrate, _) => in_migration(state, context),
     };
     verdict.unwrap_or_else(|reason| {
         state.run.refusal.get_or_insert(reason);
@@ -152,8 +155,8 @@ pub(super) fn authorize(state: &mut State, it: AuthContext) -> Authorization {
     })
 }
 
-fn in_write(state: &mut State, it: AuthContext) -> Result<Authorization, String> {
-    match it.action {
+fn in_write(state: &mut State, context: AuthContext) -> Result<Authorization, String> {
+    match context.action {
         Insert {
             table_name: "sqlite_master",
         }
@@ -172,7 +175,7 @@ fn in_write(state: &mut State, it: AuthContext) -> Result<Authorization, String>
                 .schema
                 .virtual_tables
                 .iter()
-                .any(|it| Some(&**it) == configured);
+                .any(|table| Some(&**table) == configured);
             Ok(Allow)
         }
         Update { .. } | Delete { .. } | Read { .. } | Select | Recursive | Function { .. } => {
@@ -182,18 +185,18 @@ fn in_write(state: &mut State, it: AuthContext) -> Result<Authorization, String>
     }
 }
 
-fn is_in_temp(it: &AuthContext) -> bool {
-    match it.action {
+fn is_in_temp(context: &AuthContext) -> bool {
+    match context.action {
         // SQLite passes the column here, and the database only as a part of the action.
         AlterTable { database_name, .. } => database_name == "temp",
         CreateTempTrigger { .. } => true,
-        _ => it.database_name == Some("temp"),
+        _ => context.database_name == Some("temp"),
     }
 }
 
 /// A script may keep rows in a table, which it must drop again. Our checks of the schema see only the main database.
-fn in_temp(state: &mut State, it: AuthContext) -> Result<Authorization, String> {
-    match it.action {
+fn in_temp(state: &mut State, context: AuthContext) -> Result<Authorization, String> {
+    match context.action {
         // It cannot be dropped, and would hide the main database's.
         CreateTable {
             table_name: "sqlite_sequence",
@@ -217,9 +220,9 @@ fn in_temp(state: &mut State, it: AuthContext) -> Result<Authorization, String> 
     }
 }
 
-fn in_migration(state: &mut State, it: AuthContext) -> Result<Authorization, String> {
+fn in_migration(state: &mut State, context: AuthContext) -> Result<Authorization, String> {
     let statement = &mut state.run.statement;
-    match it.action {
+    match context.action {
         // SQLite would test the new constraint with the original `random()` and clock.
         Function {
             function_name: "sqlite_add_constraint",
@@ -260,7 +263,7 @@ fn pragma(state: &mut State, name: &str, value: Option<&str>) -> Result<Authoriz
             .schema
             .views
             .iter()
-            .any(|it| it.eq_ignore_ascii_case(name))
+            .any(|view| view.eq_ignore_ascii_case(name))
     };
     let run = &mut state.run;
     run.optimizes |= name == "optimize";
@@ -286,7 +289,7 @@ fn pragma(state: &mut State, name: &str, value: Option<&str>) -> Result<Authoriz
         }
         // SQLite ignores this inside a transaction. A script that turns the keys off must not cascade, so the session does it.
         (Mode::Migrate, "foreign_keys", _) => {
-            run.keys_are_off = value.map_or(run.keys_are_off, |it| !lists("1 on true yes", it));
+            run.keys_are_off = value.map_or(run.keys_are_off, |value| !lists("1 on true yes", value));
             Ok(Ignore)
         }
         (_, "defer_foreign_keys", _) => Err("only a migration can run PRAGMA defer_foreign_keys: declare the key DEFERRABLE INITIALLY DEFERRED".into()),

@@ -44,20 +44,20 @@ impl Schema {
         let candidates = select::<(String, String)>(db, candidates, |row| row.try_into())?;
         let changes_readers = candidates
             .into_iter()
-            .filter(|it| text::calls_counter(&it.1, "changes"));
+            .filter(|candidate| text::calls_counter(&candidate.1, "changes"));
         Ok(Schema {
             virtual_tables: texts(VIRTUAL_TABLES)?,
             views: texts("SELECT name FROM sqlite_schema WHERE type = 'view'")?,
             may_defer_keys: db.prepare(foreign_keys::MAY_DEFER)?.exists([])?,
             // FTS5 accepts abbreviations of `contentless_delete`.
-            counts_empty_rows: definitions.iter().any(|it| {
-                it.starts_with("CREATE VIRTUAL") && it.to_ascii_lowercase().contains("contentl")
+            counts_empty_rows: definitions.iter().any(|sql| {
+                sql.starts_with("CREATE VIRTUAL") && sql.to_ascii_lowercase().contains("contentl")
             }),
             reads_counters: definitions
                 .iter()
-                .any(|it| text::find(it, text::COUNTERS).is_some()),
-            changes_readers: Vec::from_iter(changes_readers.map(|it| it.0)),
-            may_roll_back: definitions.iter().any(|it| text::may_roll_back(it)),
+                .any(|sql| text::find(sql, text::COUNTERS).is_some()),
+            changes_readers: Vec::from_iter(changes_readers.map(|reader| reader.0)),
+            may_roll_back: definitions.iter().any(|sql| text::may_roll_back(sql)),
             version: db.query_row("SELECT application FROM raft_versions", [], |row| {
                 row.get(0)
             })?,
@@ -72,7 +72,7 @@ impl Schema {
             let code = result
                 .as_ref()
                 .err()
-                .and_then(|it| it.sqlite_extended_error_code());
+                .and_then(|error| error.sqlite_extended_error_code());
             if !matches!(
                 code,
                 None | Some(ffi::SQLITE_ERROR | ffi::SQLITE_CORRUPT_VTAB)
@@ -112,16 +112,20 @@ pub(crate) fn stored_tables(db: &Connection) -> Result<Vec<Table>> {
         let indexes: Vec<(String, bool)> = indexes
             .query_map([&name], |row| row.try_into())?
             .collect::<Result<_>>()?;
-        let key = (indexes.iter()).find(|it| it.1 && !has_rowid && indexes.len() > 1);
-        let is_free = |name: &&str| !columns.iter().any(|it| it.0.eq_ignore_ascii_case(name));
+        let key = (indexes.iter()).find(|index| index.1 && !has_rowid && indexes.len() > 1);
+        let is_free = |name: &&str| {
+            !columns
+                .iter()
+                .any(|column| column.0.eq_ignore_ascii_case(name))
+        };
         Ok(Table {
             name: quote(&name),
-            key: key.map(|it| quote(&it.0)),
+            key: key.map(|key| quote(&key.0)),
             rowid: ROWID_NAMES.into_iter().find(is_free).filter(|_| has_rowid),
             stored_columns: columns
                 .iter()
-                .filter(|it| it.1)
-                .map(|it| quote(&it.0))
+                .filter(|column| column.1)
+                .map(|column| quote(&column.0))
                 .collect(),
         })
     };
@@ -183,10 +187,10 @@ fn add_row(hasher: &mut XxHash64, row: &Row, columns: usize) -> Result<()> {
     for column in 0..columns {
         match row.get_ref(column)? {
             ValueRef::Null => add(hasher, b'n', &[]),
-            ValueRef::Integer(it) => add(hasher, b'i', &it.to_le_bytes()),
-            ValueRef::Real(it) => add(hasher, b'r', &it.to_le_bytes()),
-            ValueRef::Text(it) => add(hasher, b't', it),
-            ValueRef::Blob(it) => add(hasher, b'b', it),
+            ValueRef::Integer(number) => add(hasher, b'i', &number.to_le_bytes()),
+            ValueRef::Real(number) => add(hasher, b'r', &number.to_le_bytes()),
+            ValueRef::Text(bytes) => add(hasher, b't', bytes),
+            ValueRef::Blob(bytes) => add(hasher, b'b', bytes),
         }
     }
     Ok(())

@@ -82,7 +82,7 @@ pub(super) struct Compiled {
 
 impl Run {
     pub(super) fn is_out_of_steps(&self) -> bool {
-        self.max_steps.is_some_and(|it| self.steps > it)
+        self.max_steps.is_some_and(|limit| self.steps > limit)
     }
 
     pub(super) fn is_cancelled(&self) -> bool {
@@ -109,8 +109,8 @@ pub(super) fn unwatch(db: &mut Connection) {
 /// Registers the callbacks.
 pub(super) fn watch(db: &mut Connection, shared: &Arc<Mutex<State>>) -> Result<()> {
     let state = Arc::clone(shared);
-    db.authorizer(Some(move |it: AuthContext| {
-        rules::authorize(&mut state.lock().unwrap(), it)
+    db.authorizer(Some(move |context: AuthContext| {
+        rules::authorize(&mut state.lock().unwrap(), context)
     }))?;
     let state = Arc::clone(shared);
     let count = move || {

@@ -22,16 +22,18 @@ pub(super) const COUNTERS: &[&str] = &["last_insert_rowid", "changes"];
 
 /// The first of these names that the SQL contains as a whole word.
 pub(crate) fn find<'a>(sql: &str, names: &[&'a str]) -> Option<&'a str> {
-    let shortest = names.iter().map(|it| it.len()).min()?;
+    let shortest = names.iter().map(|name| name.len()).min()?;
     let words = sql
         .as_bytes()
-        .split(|it| !it.is_ascii_alphanumeric() && *it != b'_');
-    words.filter(|it| it.len() >= shortest).find_map(|word| {
-        names
-            .iter()
-            .copied()
-            .find(|it| it.as_bytes().eq_ignore_ascii_case(word))
-    })
+        .split(|byte| !byte.is_ascii_alphanumeric() && *byte != b'_');
+    words
+        .filter(|word| word.len() >= shortest)
+        .find_map(|word| {
+            names
+                .iter()
+                .copied()
+                .find(|name| name.as_bytes().eq_ignore_ascii_case(word))
+        })
 }
 
 /// Whether the SQL may call the function with this name in lower case. A column of that name does not count.
@@ -39,11 +41,16 @@ pub(crate) fn calls(sql: &str, name: &str) -> bool {
     let is_operator = ["like", "glob", "regexp", "match"].contains(&name);
     let is_call = |rest: &str| {
         let rest = rest.trim_start_matches(['"', '`', ']']).trim_start();
-        is_operator || ["(", "--", "/*"].iter().any(|it| rest.starts_with(it))
+        is_operator
+            || ["(", "--", "/*"]
+                .iter()
+                .any(|opening| rest.starts_with(opening))
     };
     let sql = sql.to_ascii_lowercase();
-    let starts_word =
-        |start: usize| !sql[..start].ends_with(|it: char| it.is_ascii_alphanumeric() || it == '_');
+    let starts_word = |start: usize| {
+        !sql[..start]
+            .ends_with(|character: char| character.is_ascii_alphanumeric() || character == '_')
+    };
     sql.match_indices(name)
         .any(|(start, _)| starts_word(start) && is_call(&sql[start + name.len()..]))
 }
@@ -56,16 +63,20 @@ pub(crate) fn calls_counter(sql: &str, name: &str) -> bool {
 /// The counter that the statement reads before it can have written anything.
 pub(crate) fn unset_counter(sql: &str) -> Option<&'static str> {
     find(sql, COUNTERS)?;
-    let early = tokens(sql).take_while(|it| !it.eq_ignore_ascii_case("returning"));
+    let early = tokens(sql).take_while(|token| !token.eq_ignore_ascii_case("returning"));
     let early = Vec::from_iter(early);
     // A later row of `VALUES` sees the rowid of the previous one.
-    let first_row = early.windows(3).position(|it| it == [")", ",", "("]);
+    let first_row = early.windows(3).position(|three| three == [")", ",", "("]);
     let early = &early[..first_row.unwrap_or(early.len())];
-    COUNTERS.iter().copied().find(|it| is_called(early, it))
+    COUNTERS
+        .iter()
+        .copied()
+        .find(|counter| is_called(early, counter))
 }
 
 fn is_called(tokens: &[&str], name: &str) -> bool {
-    (tokens.windows(3)).any(|it| unquote(it[0]).eq_ignore_ascii_case(name) && it[1..] == ["(", ")"])
+    (tokens.windows(3))
+        .any(|three| unquote(three[0]).eq_ignore_ascii_case(name) && three[1..] == ["(", ")"])
 }
 
 fn unquote(name: &str) -> &str {
@@ -78,7 +89,11 @@ pub(super) fn changed_table(sql: &str) -> Option<&str> {
         ";", "update", "delete", "from", "or", "abort", "fail", "ignore", "replace", "rollback",
         "main", ".",
     ];
-    let is_name = |token: &&str| !BEFORE_NAME.iter().any(|it| it.eq_ignore_ascii_case(token));
+    let is_name = |token: &&str| {
+        !BEFORE_NAME
+            .iter()
+            .any(|keyword| keyword.eq_ignore_ascii_case(token))
+    };
     begins_with(sql, &["update", "delete"]).then(|| tokens(sql).map(unquote).find(is_name))?
 }
 
@@ -133,15 +148,18 @@ pub(super) fn may_roll_back(sql: &str) -> bool {
 
 /// Whether the last thing before the statement's semicolon is a comment without a closing `*/`.
 pub(super) fn ends_with_open_comment(sql: &str) -> bool {
-    let last = pieces(sql).filter(|it| *it != ";").last();
-    last.is_some_and(|it| {
-        it.starts_with("--") || it.strip_prefix("/*").is_some_and(|it| !it.ends_with("*/"))
+    let last = pieces(sql).filter(|piece| *piece != ";").last();
+    last.is_some_and(|piece| {
+        piece.starts_with("--")
+            || piece
+                .strip_prefix("/*")
+                .is_some_and(|comment| !comment.ends_with("*/"))
     })
 }
 
 /// The words, strings, quoted names and punctuation of the SQL.
 pub(super) fn tokens(sql: &str) -> impl Iterator<Item = &str> {
-    pieces(sql).filter(|it| !it.starts_with("--") && !it.starts_with("/*"))
+    pieces(sql).filter(|piece| !piece.starts_with("--") && !piece.starts_with("/*"))
 }
 
 /// The tokens and the comments. A string with a doubled quote comes as two pieces.
@@ -154,15 +172,23 @@ fn pieces(mut sql: &str) -> impl Iterator<Item = &str> {
         ("`", "`"),
         ("[", "]"),
     ];
-    let is_in_word =
-        |it: char| it.is_ascii_alphanumeric() || it == '_' || it == '$' || !it.is_ascii();
+    let is_in_word = |character: char| {
+        character.is_ascii_alphanumeric()
+            || character == '_'
+            || character == '$'
+            || !character.is_ascii()
+    };
     std::iter::from_fn(move || {
-        sql = sql.trim_start_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
-        let length = match PAIRS.iter().find(|it| sql.starts_with(it.0)) {
+        sql = sql.trim_start_matches(|character: char| {
+            character.is_whitespace() || character == '\u{feff}'
+        });
+        let length = match PAIRS.iter().find(|pair| sql.starts_with(pair.0)) {
             Some((open, close)) => {
-                (sql[open.len()..].find(close)).map(|it| open.len() + it + close.len())
+                (sql[open.len()..].find(close)).map(|length| open.len() + length + close.len())
             }
-            None => sql.find(|it| !is_in_word(it)).map(|it| it.max(1)),
+            None => sql
+                .find(|character| !is_in_word(character))
+                .map(|length| length.max(1)),
         };
         let piece;
         (piece, sql) = sql.split_at(length.unwrap_or(sql.len()));
@@ -204,9 +230,9 @@ pub(crate) fn analyzes(sql: &str) -> bool {
 }
 
 pub(super) fn begins_with(sql: &str, words: &[&str]) -> bool {
-    first_word(sql).is_some_and(|first| words.iter().any(|it| it.eq_ignore_ascii_case(first)))
+    first_word(sql).is_some_and(|first| words.iter().any(|word| word.eq_ignore_ascii_case(first)))
 }
 
 fn first_word(sql: &str) -> Option<&str> {
-    tokens(sql).find(|it| *it != ";")
+    tokens(sql).find(|token| *token != ";")
 }

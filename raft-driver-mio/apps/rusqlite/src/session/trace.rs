@@ -90,7 +90,8 @@ impl<P: Procedure> Guarded<P> {
     /// The refusal of a command whose transaction an error has ended. What it has done since has seen the state before the batch, which
     /// differs between members. So only an error that it has passed on at once can remain its result.
     pub(super) fn explain_ending<T>(&self, run: &Run, result: &Result<T, Error>) -> Option<Error> {
-        let is_too_big = (result.as_ref()).is_err_and(|it| it.code() == Some(ffi::SQLITE_TOOBIG));
+        let is_too_big =
+            (result.as_ref()).is_err_and(|error| error.code() == Some(ffi::SQLITE_TOOBIG));
         if is_too_big && !run.traced.has_outlived_transaction {
             return Self::refusal(run);
         }

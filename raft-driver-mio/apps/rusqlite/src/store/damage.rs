@@ -47,14 +47,14 @@ impl Damage {
     }
 
     pub(super) fn finding(&self) -> Option<String> {
-        self.finding.lock().unwrap().clone().map(|it| it.0)
+        self.finding.lock().unwrap().clone().map(|found| found.0)
     }
 
     /// Takes the result of a complete check. One that began before a finding may have passed that page while it was still intact.
     pub(super) fn checked(&self, began: Instant, result: Option<String>) {
         let mut finding = self.finding.lock().unwrap();
-        if result.is_some() || finding.as_ref().is_some_and(|it| it.1 < began) {
-            *finding = result.map(|it| (it, Instant::now()));
+        if result.is_some() || finding.as_ref().is_some_and(|found| found.1 < began) {
+            *finding = result.map(|report| (report, Instant::now()));
         }
     }
 }
@@ -65,7 +65,7 @@ pub(crate) fn error(finding: &str) -> io::Error {
 }
 
 pub(super) fn add_remedy(failure: io::Error) -> io::Error {
-    match sqlite_error(&failure).filter(|it| is_corruption(it)) {
+    match sqlite_error(&failure).filter(|error| is_corruption(error)) {
         Some(cause) => error(&cause.to_string()),
         None => failure,
     }
@@ -92,7 +92,7 @@ pub fn find(db: &Connection) -> Result<Option<String>> {
     // The cache may still have a page that the file has lost.
     db.release_memory()?;
     let first = |tables: Option<Vec<String>>| match tables {
-        Some(all) => (all.iter().find_map(|it| in_table(db, it).transpose())).transpose(),
+        Some(all) => (all.iter().find_map(|table| in_table(db, table).transpose())).transpose(),
         None => Ok(Some("its schema cannot be read".into())),
     };
     or_corruption(unless_sql_fails(select(db, TABLES, |row| row.get(0))).and_then(first))
@@ -103,7 +103,10 @@ pub(crate) fn in_table(db: &Connection, table: &str) -> Result<Option<String>> {
     let check = || {
         let sql = format!("PRAGMA main.quick_check({table})");
         let report = unless_sql_fails(db.query_row(&sql, [], |row| row.get::<_, String>(0)))?;
-        if let Some(pages) = report.as_ref().and_then(|it| it.strip_prefix(PAGES)) {
+        if let Some(pages) = report
+            .as_ref()
+            .and_then(|report| report.strip_prefix(PAGES))
+        {
             return Ok(pages.lines().next().map(str::to_owned));
         }
         // A harmless finding has ended the check before it had read all records.
@@ -113,13 +116,14 @@ pub(crate) fn in_table(db: &Connection, table: &str) -> Result<Option<String>> {
         scan(db, INDEX_SCANS, table)?;
         Ok(None)
     };
-    Ok(or_corruption(check())?.map(|it| format!("the table {table} or one of its indexes: {it}")))
+    Ok(or_corruption(check())?
+        .map(|report| format!("the table {table} or one of its indexes: {report}")))
 }
 
 /// Runs the queries that `generator` returns for a table.
 fn scan(db: &Connection, generator: &str, table: &str) -> Result<()> {
     let queries: Result<Vec<String>> = (db.prepare(generator))
-        .and_then(|mut it| it.query_map([table], |row| row.get(0))?.collect());
+        .and_then(|mut statement| statement.query_map([table], |row| row.get(0))?.collect());
     for sql in unless_sql_fails(queries)?.unwrap_or_default() {
         unless_sql_fails(db.query_row(&sql, [], |_| Ok(())))?;
     }

@@ -63,7 +63,7 @@ fn write<P>(
     };
     // From the offset of a page in the file to that of its newest frame.
     let mut newer = BTreeMap::new();
-    for offset in frames.map(|it| from.wal_size(it)) {
+    for offset in frames.map(|frames| from.wal_size(frames)) {
         let mut number = [0; 4];
         read(&from.wal, offset, &mut number)?;
         let index = u32::from_be_bytes(number)

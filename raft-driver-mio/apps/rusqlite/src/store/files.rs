@@ -58,7 +58,7 @@ pub fn keep_temporary_files_in(dir: &Path) -> io::Result<()> {
     let usable = choices
         .into_iter()
         .flatten()
-        .find(|it| !it.is_empty() && tempfile::tempfile_in(it).is_ok());
+        .find(|folder| !folder.is_empty() && tempfile::tempfile_in(folder).is_ok());
     let dir = absolute(usable.as_ref().map_or(dir, Path::new))?;
     db.pragma_update(None, PRAGMA, as_text(&dir)?)
         .map_err(failure)
@@ -71,8 +71,8 @@ pub(crate) fn as_text(path: &Path) -> io::Result<&str> {
 
 /// The path of the database, which need not exist yet.
 pub(crate) fn current(dir: &Path) -> io::Result<PathBuf> {
-    let databases = numbered(dir)?.into_iter().filter(|it| it.1 == "sqlite");
-    let numbers = Vec::from_iter(databases.map(|it| it.0));
+    let databases = numbered(dir)?.into_iter().filter(|file| file.1 == "sqlite");
+    let numbers = Vec::from_iter(databases.map(|file| file.0));
     if let Some([older, newer]) = numbers.array_windows().find(|[a, b]| b - a > 1) {
         return Err(io::Error::other(format!(
             "only one of {older}.sqlite and {newer}.sqlite can be this member's database: move the other out of its directory"
@@ -102,9 +102,11 @@ pub(crate) fn remove_others(current: &Path) -> io::Result<()> {
             remove(&path(number, "import"))?;
         }
     }
-    let previous = (0..number(current)).rev().map(|it| path(it, "sqlite"));
-    let previous = Vec::from_iter(previous.take_while(|it| it.exists()));
-    let removed = previous.iter().rev().try_for_each(|it| remove(it));
+    let previous = (0..number(current))
+        .rev()
+        .map(|earlier| path(earlier, "sqlite"));
+    let previous = Vec::from_iter(previous.take_while(|path| path.exists()));
+    let removed = previous.iter().rev().try_for_each(|path| remove(path));
     // Windows cannot delete a file that a query still reads. The next start does.
     if cfg!(windows) { Ok(()) } else { removed }
 }
@@ -166,13 +168,13 @@ pub(super) fn free_space(_: &File) -> Option<u64> {
 /// The numbers and extensions of the files that are named like ours, in order.
 fn numbered(dir: &Path) -> io::Result<Vec<(u64, String)>> {
     let entries = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
-    let mut names = Vec::from_iter(entries.iter().filter_map(|it| split(&it.path())));
+    let mut names = Vec::from_iter(entries.iter().filter_map(|entry| split(&entry.path())));
     names.sort();
     Ok(names)
 }
 
 fn number(database: &Path) -> u64 {
-    split(database).map_or(0, |it| it.0)
+    split(database).map_or(0, |parts| parts.0)
 }
 
 fn split(file: &Path) -> Option<(u64, String)> {
@@ -180,6 +182,6 @@ fn split(file: &Path) -> Option<(u64, String)> {
     let number = stem
         .parse()
         .ok()
-        .filter(|it: &u64| it.to_string() == stem)?;
+        .filter(|number: &u64| number.to_string() == stem)?;
     Some((number, extension.into()))
 }

@@ -136,7 +136,7 @@ impl<P: Procedure> Monitor<P> {
         while let Check::Running(thread, interrupt) = &self.check
             && !thread.is_finished()
         {
-            interrupt.get().inspect(|it| it.interrupt());
+            interrupt.get().inspect(|handle| handle.interrupt());
             thread::sleep(damage::INTERRUPT_INTERVAL);
         }
         self.record_damage();

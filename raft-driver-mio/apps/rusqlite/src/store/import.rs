@@ -22,7 +22,7 @@ pub(super) fn write<P: Procedure>(
         file.sync_data()?;
     }
     drop(file);
-    let checked = Guarded::<P>::open(&path, false).and_then(|it| damage::find(it.db()));
+    let checked = Guarded::<P>::open(&path, false).and_then(|session| damage::find(session.db()));
     if let Some(finding) = damage::or_corruption(checked).map_err(failure)? {
         return Err(io::Error::new(InvalidData, DamagedExport(finding)));
     }

@@ -234,7 +234,11 @@ impl<P: Procedure> Store<P> {
         let file = Arc::clone(&self.file);
         let changes_facts =
             |work: &Work<P>| matches!(work, Work::Migrate(..) | Work::Announce { .. });
-        if self.batch.iter().any(|it| changes_facts(&it.0.work)) {
+        if self
+            .batch
+            .iter()
+            .any(|pending| changes_facts(&pending.0.work))
+        {
             file.owner
                 .facts
                 .set(self.begin()?.facts().map_err(failure)?);
@@ -264,11 +268,13 @@ impl<P: Procedure> Database for Store<P> {
     const VERSION: u32 = P::VERSION;
 
     fn apply(&mut self, command: Command<P>, at: &At) -> io::Result<Self::Answer> {
-        self.run(command, at).map_err(|it| self.explain(it))
+        self.run(command, at).map_err(|error| self.explain(error))
     }
 
     fn commit(&mut self, progress: &BTreeMap<u64, Option<Vec<u8>>>) -> io::Result<()> {
-        let pages = self.commit_batch(progress).map_err(|it| self.explain(it))?;
+        let pages = self
+            .commit_batch(progress)
+            .map_err(|error| self.explain(error))?;
         let (writer, file) = (self.writer.get_mut().unwrap(), &self.file);
         self.batch.clear();
         let (size, used) = (pages.all * file.page_size, pages.used * file.page_size);
@@ -364,7 +370,7 @@ impl<P: Procedure> Database for Store<P> {
 
     fn shrinks(command: &Command<P>) -> bool {
         match &command.work {
-            Work::Sql(all) => all.iter().all(|it| text::only_deletes(&it.0)),
+            Work::Sql(all) => all.iter().all(|statement| text::only_deletes(&statement.0)),
             Work::Migrate(_, script) => script.split(';').all(text::only_deletes),
             Work::Call(procedure) => procedure.shrinks(),
             // It replaces one row.
@@ -388,7 +394,8 @@ fn store(db: &Connection, key: u64, record: Option<&Vec<u8>>) -> io::Result<()> 
     let put = "INSERT INTO raft_progress VALUES(?1, ?2) ON CONFLICT DO UPDATE SET value = ?2";
     let delete = "DELETE FROM raft_progress WHERE key = ?1 AND ?2 IS NULL";
     let sql = if record.is_some() { put } else { delete };
-    let stored = (db.prepare_cached(sql)).and_then(|mut it| it.execute((key as i64, record)));
+    let stored =
+        (db.prepare_cached(sql)).and_then(|mut statement| statement.execute((key as i64, record)));
     stored.map(drop).map_err(failure)
 }
 

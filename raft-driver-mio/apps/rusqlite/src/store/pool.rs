@@ -126,7 +126,7 @@ impl<P> OpenFile<P> {
     pub(super) fn close_idle_readers(&self) {
         let mut idle = self.idle.lock().unwrap();
         let surplus = &idle[..idle.len().saturating_sub(MAX_IDLE_READERS)];
-        let count = surplus.partition_point(|it| it.1.elapsed() >= IDLE_TIME);
+        let count = surplus.partition_point(|idle| idle.1.elapsed() >= IDLE_TIME);
         // They close after the lock is released.
         let _closing = Vec::from_iter(idle.drain(..count));
         drop(idle);
@@ -163,11 +163,11 @@ impl<P: Procedure> Readers<P> {
         drop(file.gate.read());
         let began = Instant::now();
         let idle = file.idle.lock().unwrap().pop();
-        let session = idle.map_or_else(|| Guarded::<P>::open(&file.path, false), |it| Ok(it.0));
+        let session = idle.map_or_else(|| Guarded::<P>::open(&file.path, false), |idle| Ok(idle.0));
         // The query pins the state. It also loads a new schema, which some pragmas do not notice by themselves.
         let pin = "BEGIN; SELECT 1 FROM sqlite_schema LIMIT 0";
-        let session = session.and_then(|it| it.db().execute_batch(pin).map(|()| it));
-        let session = (session.inspect_err(|it| file.damage.note(it))).map_err(failure)?;
+        let session = session.and_then(|session| session.db().execute_batch(pin).map(|()| session));
+        let session = (session.inspect_err(|error| file.damage.note(error))).map_err(failure)?;
         Ok(Pooled {
             session: Some(session),
             file: Arc::clone(&file),
@@ -194,7 +194,7 @@ impl<P: Procedure> Pooled<P> {
     pub(crate) fn verify(&self) -> io::Result<()> {
         let finding = damage::find(self.db()).map_err(failure)?;
         self.file.checked(self.began, finding.clone());
-        finding.map_or(Ok(()), |it| Err(damage::error(&it)))
+        finding.map_or(Ok(()), |report| Err(damage::error(&report)))
     }
 
     /// After a long query, this may block for a checkpoint, so it is no part of `drop`. Nobody awaits a cancelled query.
@@ -202,7 +202,7 @@ impl<P: Procedure> Pooled<P> {
         if self.began.elapsed() >= schedule::MAX_WAIT {
             let (file, began) = (Arc::clone(&self.file), self.began);
             drop(self);
-            let waits = !is_cancelled && file.sizes().is_ok_and(|it| it.delays_long_read());
+            let waits = !is_cancelled && file.sizes().is_ok_and(|sizes| sizes.delays_long_read());
             file.turns.end_long_read(LongRead { began, waits });
         }
     }
@@ -226,12 +226,12 @@ impl<P: Procedure> Drop for Pooled<P> {
         // SQLite fails this if a statement has met corruption, so it does not matter whether the query has passed that error on.
         let ended = self.db().execute_batch("COMMIT");
         // A connection with an unfinished statement would keep its old state.
-        if ended.inspect_err(|it| self.note(it)).is_ok()
+        if ended.inspect_err(|error| self.note(error)).is_ok()
             && !self.db().is_busy()
             && self.is_reusable()
         {
             let mut idle = self.file.idle.lock().unwrap();
-            idle.extend(self.session.take().map(|it| (it, Instant::now())));
+            idle.extend(self.session.take().map(|session| (session, Instant::now())));
         }
     }
 }

@@ -181,16 +181,16 @@ impl Schedule {
 
     /// A checkpoint beside the writes has moved the WAL up to `moved`.
     pub(crate) fn checkpointed(&mut self, now: Duration, moved: u64, wal: u64) {
-        let earlier = self.obstacle.filter(|it| it.position == moved);
+        let earlier = self.obstacle.filter(|obstacle| obstacle.position == moved);
         self.obstacle = (moved < wal).then_some(Obstacle {
             position: moved,
-            first_seen: earlier.map_or(now, |it| it.first_seen),
+            first_seen: earlier.map_or(now, |obstacle| obstacle.first_seen),
             last_seen: now,
         });
     }
 
     fn has_long_read(&self) -> bool {
-        (self.obstacle).is_some_and(|it| it.last_seen - it.first_seen >= MAX_WAIT)
+        (self.obstacle).is_some_and(|obstacle| obstacle.last_seen - obstacle.first_seen >= MAX_WAIT)
     }
 
     /// Whether writes wait when the WAL has reached its limit.
@@ -202,8 +202,10 @@ impl Schedule {
     pub(crate) fn wait(&self, now: Duration, sizes: &Sizes) -> Option<Duration> {
         let may_wait = sizes.load != Load::Idle && !self.has_long_read();
         let is_paused = now < self.paused_until && !self.is_in_gap;
-        let expects_long_read =
-            is_paused && self.long_read_ended.is_some_and(|it| now < it + PAUSE);
+        let expects_long_read = is_paused
+            && self
+                .long_read_ended
+                .is_some_and(|ended| now < ended + PAUSE);
         let is_worth_a_try =
             self.is_in_gap || !expects_long_read && sizes.wal >= 2 * self.waited_at;
         if may_wait && sizes.wal >= sizes.limit() && !is_paused {
@@ -227,7 +229,9 @@ impl Schedule {
     /// The pause continues only after a long query, which its caller may repeat.
     pub(crate) fn started_over(&mut self) {
         (self.obstacle, self.waited_at) = (None, 0);
-        let latest = self.long_read_ended.map_or(Duration::ZERO, |it| it + PAUSE);
+        let latest = self
+            .long_read_ended
+            .map_or(Duration::ZERO, |ended| ended + PAUSE);
         self.paused_until = self.paused_until.min(latest);
     }
 
@@ -238,7 +242,7 @@ impl Schedule {
         self.excess = (sizes.wal >= sizes.limit()).then_some((since, is_due));
         (self.excess.is_some() && is_due && !has_warned).then_some(match self.obstacle {
             _ if !sizes.checkpoint_fits() => "the disk has no space for a checkpoint",
-            Some(it) if it.first_seen <= since => {
+            Some(read) if read.first_seen <= since => {
                 "one long query, backup, comparison or export is still reading"
             }
             _ => "long reads overlap, or follow each other without a gap",
@@ -262,7 +266,9 @@ impl Schedule {
         let helps = match sizes.checkpoint_fits() {
             true => {
                 self.can_start_over(sizes)
-                    || self.max_debt(sizes).is_some_and(|it| sizes.debt >= it)
+                    || self
+                        .max_debt(sizes)
+                        .is_some_and(|limit| sizes.debt >= limit)
             }
             false => sizes.free >= MIN_LIMIT,
         };

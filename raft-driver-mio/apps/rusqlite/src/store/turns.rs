@@ -60,8 +60,8 @@ impl Turns {
     }
 
     pub(super) fn begin_batch(&self) {
-        let waits = |it: &mut State| {
-            !it.is_batch_open && (it.is_writer_paused || it.request == Request::Overdue)
+        let waits = |state: &mut State| {
+            !state.is_batch_open && (state.is_writer_paused || state.request == Request::Overdue)
         };
         let state = self.changed.wait_while(self.state(), waits);
         state.unwrap().is_batch_open = true;
@@ -74,10 +74,10 @@ impl Turns {
         if let Some(wal) = wal {
             state.committed_at = Some(Instant::now());
             state.debt = state.max_debt.map_or(0, |_| state.debt + debt);
-            let is_in_debt = state.max_debt.is_some_and(|it| state.debt >= it);
-            if is_in_debt || state.limit.is_some_and(|it| wal >= it) {
+            let is_in_debt = state.max_debt.is_some_and(|limit| state.debt >= limit);
+            if is_in_debt || state.limit.is_some_and(|limit| wal >= limit) {
                 state.request = Request::Overdue;
-            } else if state.early_at.take_if(|it| wal >= *it).is_some() {
+            } else if state.early_at.take_if(|limit| wal >= *limit).is_some() {
                 state.request = state.request.max(Request::Early);
             }
         }
@@ -97,11 +97,11 @@ impl Turns {
     }
 
     pub(super) fn check(&self) -> io::Result<()> {
-        (self.state().failure.clone()).map_or(Ok(()), |it| Err(io::Error::other(it)))
+        (self.state().failure.clone()).map_or(Ok(()), |failure| Err(io::Error::other(failure)))
     }
 
     pub(super) fn request_round(&self) {
-        self.change(|it| it.request = it.request.max(Request::Early));
+        self.change(|state| state.request = state.request.max(Request::Early));
     }
 
     /// The wait for the next round is at most as long as the read was, because that round may itself wait for a long write.
@@ -110,8 +110,8 @@ impl Turns {
         self.state().long_reads.push(read);
         if let Some(timeout) = timeout {
             self.request_round();
-            let waits = |it: &mut State| {
-                (it.follows_long_read || !it.long_reads.is_empty()) && !it.is_closed
+            let waits = |state: &mut State| {
+                (state.follows_long_read || !state.long_reads.is_empty()) && !state.is_closed
             };
             drop(
                 self.changed
@@ -121,12 +121,12 @@ impl Turns {
     }
 
     pub(super) fn close(&self) {
-        self.change(|it| it.is_closed = true);
+        self.change(|state| state.is_closed = true);
     }
 
     /// Waits for a request or the interval. `None` once the store is closed.
     pub(super) fn begin_round(&self, interval: Duration) -> Option<Round> {
-        let waits = |it: &mut State| it.request == Request::None && !it.is_closed;
+        let waits = |state: &mut State| state.request == Request::None && !state.is_closed;
         let waited = self
             .changed
             .wait_timeout_while(self.state(), interval, waits);
@@ -145,16 +145,16 @@ impl Turns {
     pub(super) fn pause_writer(&self) -> bool {
         let mut state = self.state();
         state.is_writer_paused = true;
-        let waits = |it: &mut State| it.is_batch_open && !it.is_closed;
+        let waits = |state: &mut State| state.is_batch_open && !state.is_closed;
         !self.changed.wait_while(state, waits).unwrap().is_closed
     }
 
     /// The next round begins at half of the limit, so that most of the WAL is moved while the writes continue.
     pub(super) fn end_round(&self, wal: u64, limit: Option<u64>, max_debt: Option<u64>) {
-        self.change(|it| {
-            (it.is_writer_paused, it.follows_long_read) = (false, false);
-            (it.limit, it.max_debt) = (limit, max_debt);
-            it.early_at = limit.map(|it| it / 2).filter(|it| *it > wal);
+        self.change(|state| {
+            (state.is_writer_paused, state.follows_long_read) = (false, false);
+            (state.limit, state.max_debt) = (limit, max_debt);
+            state.early_at = limit.map(|limit| limit / 2).filter(|half| *half > wal);
         });
     }
 }

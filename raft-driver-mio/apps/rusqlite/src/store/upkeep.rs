@@ -73,21 +73,22 @@ impl<P: Procedure> Worker<P> {
     fn run(mut self) {
         let mut interval = INTERVAL;
         while let Some(round) = self.file.turns.begin_round(interval) {
-            let ended = round.long_reads.iter().map(|it| LongRead {
-                began: it.began.duration_since(self.began),
-                waits: it.waits,
+            let ended = round.long_reads.iter().map(|read| LongRead {
+                began: read.began.duration_since(self.began),
+                waits: read.waits,
             });
             self.schedule.begin_round(self.began.elapsed(), ended);
             let result = self.file.turns.check().and_then(|()| self.round(&round));
-            let sizes = result.inspect_err(|it| self.handle(it)).ok();
-            let limited = sizes.filter(|it| self.schedule.enforces_limit(self.began.elapsed(), it));
-            let wal = sizes.map_or(0, |it| it.wal);
-            let max_debt = sizes.and_then(|it| self.schedule.max_debt(&it));
+            let sizes = result.inspect_err(|error| self.handle(error)).ok();
+            let limited =
+                sizes.filter(|sizes| self.schedule.enforces_limit(self.began.elapsed(), sizes));
+            let wal = sizes.map_or(0, |sizes| sizes.wal);
+            let max_debt = sizes.and_then(|sizes| self.schedule.max_debt(&sizes));
             self.file
                 .turns
-                .end_round(wal, limited.map(|it| it.limit()), max_debt);
+                .end_round(wal, limited.map(|sizes| sizes.limit()), max_debt);
             if let Some(cause) =
-                sizes.and_then(|it| self.schedule.warning(self.began.elapsed(), &it))
+                sizes.and_then(|sizes| self.schedule.warning(self.began.elapsed(), &sizes))
             {
                 let remedy =
                     "shorten the long reads, leave pauses between them, or enlarge the disk";
@@ -143,7 +144,7 @@ impl<P: Procedure> Worker<P> {
         {
             let vacuum = || self.vacuum(bytes, sizes.debt);
             self.is_vacuuming = self.file.turns.pause_writer()
-                && vacuum().inspect_err(|it| self.handle(it)).is_ok();
+                && vacuum().inspect_err(|error| self.handle(error)).is_ok();
         }
         Ok(sizes)
     }
@@ -160,7 +161,7 @@ impl<P: Procedure> Worker<P> {
             unused: unused * file.page_size,
             has_overflowed: round.has_overflowed,
             debt: round.debt,
-            load: match round.committed_at.map(|it| it.elapsed()) {
+            load: match round.committed_at.map(|time| time.elapsed()) {
                 _ if self.is_vacuuming && round.debt == 0 => Load::Light,
                 Some(gap) if gap < HEAVY_GAP => Load::Heavy,
                 Some(gap) if gap < INTERVAL => Load::Light,
@@ -180,7 +181,8 @@ impl<P: Procedure> Worker<P> {
             (self.schedule).checkpointed(self.began.elapsed(), pass.moved, pass.frames);
             // SQLite syncs the file only in the pass that moves the last page, for which the writer waits.
             if number < PASSES {
-                (self.file.database.sync_data()).inspect_err(|it| self.file.turns.fail(it))?;
+                (self.file.database.sync_data())
+                    .inspect_err(|error| self.file.turns.fail(error))?;
             }
         }
         let wait = self.schedule.wait(self.began.elapsed(), sizes);
@@ -216,7 +218,7 @@ impl<P: Procedure> Worker<P> {
     /// Returns whether a checkpoint fits now, because a large batch may have committed since the round began. If necessary, this cuts the
     /// pages of a failed batch off the WAL, which SQLite would do only after a checkpoint.
     fn make_space(&self) -> io::Result<bool> {
-        let fits = || self.file.sizes().map(|it| it.growth() <= it.free);
+        let fits = || self.file.sizes().map(|sizes| sizes.growth() <= sizes.free);
         if !fits()? && self.file.turns.pause_writer() {
             let committed = self.file.count_wal(&self.file.spare())?;
             if committed < self.file.wal.metadata()?.len() {

@@ -21,7 +21,7 @@ async fn leader(dir: &Path, sync: fn() -> LogSync) -> Client {
     let sockets = [(); 6].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let addresses = sockets
         .each_ref()
-        .map(|it| it.local_addr().unwrap().to_string());
+        .map(|socket| socket.local_addr().unwrap().to_string());
     drop(sockets);
     let node = |id: u64| hiqlite::Node {
         id,

@@ -41,7 +41,12 @@ pub fn serve(id: usize, dir: &Path, host: Ipv4Addr) {
     db.migrate(&[CREATE, "CREATE TABLE writes(a)"]).unwrap();
     let leader_of_all = || {
         let status = db.member().status().unwrap();
-        let voters = status.log?.members.iter().filter(|it| it.votes).count();
+        let voters = status
+            .log?
+            .members
+            .iter()
+            .filter(|member| member.votes)
+            .count();
         status.leader.filter(|_| voters == NODES.len())
     };
     for order in std::io::stdin().lines() {
@@ -85,7 +90,9 @@ impl Cluster {
 
     pub fn kill(&mut self, id: usize) {
         if let Some(process) = self.processes[id].take() {
-            let mut process = process.into_inner().unwrap_or_else(|it| it.into_inner());
+            let mut process = process
+                .into_inner()
+                .unwrap_or_else(|poisoned| poisoned.into_inner());
             process.kill().and_then(|()| process.wait()).unwrap();
         }
     }
@@ -113,8 +120,10 @@ impl Cluster {
     /// A file of a member that has this extension, and holds data.
     pub fn file(&self, id: usize, part: &str, extension: &str) -> Option<PathBuf> {
         let files = fs::read_dir(self.path(id, part)).ok()?.flatten();
-        let mut files = files.map(|it| it.path());
-        files.find(|it| it.extension().is_some_and(|it| it == extension) && size(it) > MIN_DATA)
+        let mut files = files.map(|entry| entry.path());
+        files.find(|file| {
+            file.extension().is_some_and(|own| own == extension) && size(file) > MIN_DATA
+        })
     }
 }
 
@@ -127,7 +136,7 @@ impl Drop for Cluster {
 /// The size of a file, or of all files below a directory.
 pub fn size(path: &Path) -> u64 {
     match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|it| size(&it.path())).sum(),
-        Err(_) => path.metadata().map_or(0, |it| it.len()),
+        Ok(entries) => entries.flatten().map(|entry| size(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |metadata| metadata.len()),
     }
 }

@@ -10,7 +10,7 @@ use crate::systems::{self, CREATE, megabyte};
 
 fn report(after: &str) {
     let status = fs::read_to_string("/proc/self/status").unwrap();
-    let peak = status.lines().find_map(|it| it.strip_prefix("VmHWM:"));
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     println!("{} after {after}", peak.unwrap().trim());
 }
 
@@ -39,7 +39,7 @@ pub fn measure(megabytes: usize) {
         comparison
             .members
             .iter()
-            .all(|it| it.fingerprint.is_some())
+            .all(|member| member.fingerprint.is_some())
             .then_some(())
     });
     report("a comparison");

@@ -20,16 +20,16 @@ pub fn compare(rounds: usize) {
         let output = output.expect("`measure sqlite` builds hiqlite-bench beside this program");
         assert!(output.status.success(), "{name} has failed");
         let rates = String::from_utf8(output.stdout).unwrap();
-        let rates: Vec<f64> = rates.lines().map(|it| it.parse().unwrap()).collect();
+        let rates: Vec<f64> = rates.lines().map(|line| line.parse().unwrap()).collect();
         eprintln!("{name}: {rates:?}");
         rates
     };
     let rounds: Vec<_> = (0..rounds).map(|_| NAMES.map(run)).collect();
     println!("| inserts per second | {} | ratio |", NAMES.join(" | "));
     for (load, (clients, bytes)) in LOADS.into_iter().enumerate() {
-        let rates =
-            [0, 1, 2, 3].map(|system| median(rounds.iter().map(|it| it[system][load]).collect()));
-        let cells = rates.map(|it| it.to_string()).join(" | ");
+        let rates = [0, 1, 2, 3]
+            .map(|system| median(rounds.iter().map(|round| round[system][load]).collect()));
+        let cells = rates.map(|rate| rate.to_string()).join(" | ");
         println!(
             "| {bytes} B, {clients} clients | {cells} | {:.1} |",
             rates[0] / rates[1]

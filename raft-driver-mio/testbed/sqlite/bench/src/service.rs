@@ -91,7 +91,7 @@ pub fn measure(seconds: usize) {
     let dir = TempDir::new().unwrap();
     let members = [1, 2, 3]
         .map(systems::settings(dir.path()))
-        .map(|it| Db::open(it).unwrap());
+        .map(|settings| Db::open(settings).unwrap());
     let schema = format!(
         "CREATE TABLE accounts(id INTEGER PRIMARY KEY, name TEXT UNIQUE, balance INTEGER, profile TEXT);
         CREATE TABLE payments(id INTEGER PRIMARY KEY, account INTEGER REFERENCES accounts, at DEFAULT CURRENT_TIMESTAMP);
@@ -101,7 +101,7 @@ pub fn measure(seconds: usize) {
     );
     members
         .iter()
-        .for_each(|it| it.migrate(&[&schema]).unwrap());
+        .for_each(|member| member.migrate(&[&schema]).unwrap());
 
     let (runtime, mut clients) = (Runtime::new().unwrap(), JoinSet::new());
     let end = Instant::now() + Duration::from_secs(seconds as u64);
@@ -122,7 +122,7 @@ pub fn measure(seconds: usize) {
         thread::sleep(SAMPLE_INTERVAL);
     }
     let mut all = runtime.block_on(clients.join_all()).concat();
-    all.sort_by_key(|it| it.1);
+    all.sort_by_key(|sample| sample.1);
 
     println!("| call | per second | median, ms | 99th percentile, ms | slowest, ms |");
     for (call, name) in [
@@ -131,7 +131,11 @@ pub fn measure(seconds: usize) {
         (Call::Failure, "failing write"),
         (Call::Report, "report"),
     ] {
-        let latencies = Vec::from_iter(all.iter().filter(|it| it.0 == call).map(|it| it.1));
+        let latencies = Vec::from_iter(
+            all.iter()
+                .filter(|sample| sample.0 == call)
+                .map(|sample| sample.1),
+        );
         let [median, high, slowest] = [50, 99, 100]
             .map(|percent| latencies[(latencies.len() - 1) * percent / 100].as_secs_f64() * 1e3);
         let rate = latencies.len() / seconds;

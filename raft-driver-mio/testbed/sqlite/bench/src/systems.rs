@@ -65,7 +65,7 @@ pub fn settings(dir: &Path) -> impl Fn(usize) -> Settings {
     let sockets = [1, 2, 3].map(|id| (NodeId(id), UdpSocket::bind("127.0.0.1:0").unwrap()));
     let nodes: [(_, SocketAddr); 3] = sockets
         .each_ref()
-        .map(|(id, it)| (*id, it.local_addr().unwrap()));
+        .map(|(id, socket)| (*id, socket.local_addr().unwrap()));
     drop(sockets);
     move |number| {
         let (id, address) = nodes[number - 1];
@@ -77,7 +77,9 @@ pub fn settings(dir: &Path) -> impl Fn(usize) -> Settings {
 
 pub fn leader(dir: &Path) -> Db {
     let all = Vec::leak(Vec::from(
-        [1, 2, 3].map(settings(dir)).map(|it| Db::open(it).unwrap()),
+        [1, 2, 3]
+            .map(settings(dir))
+            .map(|settings| Db::open(settings).unwrap()),
     ));
     all[0].migrate(&[CREATE]).unwrap();
     all[all[0].member().status().unwrap().leader.unwrap().0 as usize - 1].clone()

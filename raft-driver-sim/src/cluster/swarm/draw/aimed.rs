@@ -226,7 +226,7 @@ impl Draw<'_, '_> {
             Harm::Mute => {
                 self.hit(node, Fault::Reconnect)?;
                 (self.others(node).into_iter())
-                    .try_for_each(|it| self.hit(node, Fault::OneWayCut(it)))
+                    .try_for_each(|other| self.hit(node, Fault::OneWayCut(other)))
             }
             Harm::Stall => self.hit(node, Fault::LaneStall(lane)),
             Harm::LeaderRestarts => {
@@ -234,7 +234,7 @@ impl Draw<'_, '_> {
             }
             Harm::Transfer => {
                 self.hit(node, Fault::LaneStall(Lane::Apply))?;
-                let to = Some(node).filter(|it| self.run.cluster.leader() != Some(*it));
+                let to = Some(node).filter(|node| self.run.cluster.leader() != Some(*node));
                 self.run.perform(Step::Fault(Target::Leader, transfer(to)))
             }
         }

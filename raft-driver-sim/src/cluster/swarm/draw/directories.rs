@@ -26,7 +26,7 @@ impl Draw<'_, '_> {
                 let how = [Recovering::AsRehearsal, Recovering::Undeclared, interrupted];
                 self.run
                     .perform(Step::RecoverCopy(node, how[kind as usize - 5]))?;
-                self.attach_one_of(None, |number, it| number >= before && !it.is_undeclared)
+                self.attach_one_of(None, |number, kept| number >= before && !kept.is_undeclared)
             }
         }
     }
@@ -58,8 +58,8 @@ impl Draw<'_, '_> {
     ) -> Result<(), Failure> {
         let kept = self.run.cluster.kept().iter().enumerate();
         let steps: Vec<_> = kept
-            .filter(|(number, it)| matches(*number, it))
-            .map(|(number, it)| (host.unwrap_or(it.owner), number as u64))
+            .filter(|(number, kept)| matches(*number, kept))
+            .map(|(number, kept)| (host.unwrap_or(kept.owner), number as u64))
             .filter(|(node, number)| self.run.may_attach(*node, *number))
             .collect();
         if steps.is_empty() {

@@ -102,7 +102,9 @@ impl Draw<'_, '_> {
                 (cuts.chain(silence).collect(), 0)
             }
         };
-        steps.into_iter().try_for_each(|it| self.run.perform(it))?;
+        steps
+            .into_iter()
+            .try_for_each(|step| self.run.perform(step))?;
         Ok(further)
     }
 }

@@ -60,7 +60,7 @@ impl Capacities {
         for (&node, &capacity) in &self.0 {
             let store = cluster
                 .member(node)
-                .and_then(|it| it.machine().state().ok());
+                .and_then(|running| running.machine().state().ok());
             let size = store.and_then(Store::size_hint).unwrap_or(0);
             // The replies of `RAFT ONCE` may use a quarter in addition.
             if size > (capacity + allowance) * 5 / 4 {
@@ -91,6 +91,6 @@ impl Shortages {
             guard.check(resident, 1_000, || true);
         }
         let report = guard.report(Duration::ZERO);
-        report.is_some_and(|it| cluster.propose(node, &it).is_ok())
+        report.is_some_and(|command| cluster.propose(node, &command).is_ok())
     }
 }

@@ -88,7 +88,7 @@ impl StoreSwarm {
 
     /// Runs to the end, or to the first violated invariant.
     pub fn run(&self, observer: Option<&mut dyn Observer>) -> (Totals, Result<(), Failure>) {
-        let mut run = Run::new(self.seed, observer.map(|it| it as _));
+        let mut run = Run::new(self.seed, observer.map(|observer| observer as _));
         let result = run.play();
         let cluster = &run.cluster;
         let totals = Totals {
@@ -252,7 +252,7 @@ impl<'a> Run<'a> {
 
     /// One more restore finishes, even if all nodes are paused, and the program then runs.
     fn finish_restores(&mut self) -> Result<(), Failure> {
-        let before = self.restores.as_ref().map(|it| it.finished);
+        let before = self.restores.as_ref().map(|restores| restores.finished);
         let end = self.age.now + FAULT_PHASE;
         while let Some(restores) = &mut self.restores {
             let has_finished = Some(restores.finished) > before;
@@ -351,7 +351,7 @@ impl<'a> Run<'a> {
         let Some(socket) = self.servers.connect(&self.cluster, node) else {
             return Ok(());
         };
-        let send = |it: &mut Self, text: &str| it.servers.send(node, &socket, text, it.age.now);
+        let send = |run: &mut Self, text: &str| run.servers.send(node, &socket, text, run.age.now);
         send(self, "APPEND k0 0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$900000");
         self.begin_requests()?;
         send(self, &"v".repeat(2 * CLIENT_MEMORY));
@@ -433,7 +433,7 @@ impl<'a> Run<'a> {
             for client in &mut self.clients {
                 let (cluster, node) = (&self.cluster, client.node);
                 let stop = self.stops.get(&node).copied().flatten();
-                let is_orderly = stop.is_some_and(|it| it.must_wait(cluster, node));
+                let is_orderly = stop.is_some_and(|stop| stop.must_wait(cluster, node));
                 let observed = client.observe(&mut self.history, self.age, is_orderly);
                 if observed.map_err(|(invariant, text)| cluster.broken(invariant, text))?
                     && is_orderly

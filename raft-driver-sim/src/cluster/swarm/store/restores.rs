@@ -71,12 +71,13 @@ impl Supervisor {
             self.gate.observe(store, self.current_in);
             let took_over = view
                 .tenure
-                .filter(|it| it.may_start <= local)
-                .map(|it| it.term);
+                .filter(|tenure| tenure.may_start <= local)
+                .map(|tenure| tenure.term);
             if let Some(response) = view.tenure.and(self.gate.response(took_over))
                 && let Some(member) = cluster.member_mut(node)
             {
-                self.response.take_if(|it| member.answer(it).is_some());
+                self.response
+                    .take_if(|result| member.answer(result).is_some());
                 self.response.get_or_insert_with(|| {
                     Host::propose(member, response.command(Vec::new), local)
                 });
@@ -156,7 +157,7 @@ impl Restores {
     pub(super) fn program(&self) -> Option<NodeId> {
         self.supervisors
             .iter()
-            .find_map(|(node, it)| it.program.map(|_| *node))
+            .find_map(|(node, supervisor)| supervisor.program.map(|_| *node))
     }
 
     /// Call this after each step of the cluster.
@@ -223,7 +224,7 @@ impl Restores {
             }
             (Phase::Receiving, Some(line)) => match restore
                 .request
-                .replied(Some(line).filter(|it| *it != "$-1"))
+                .replied(Some(line).filter(|line| *line != "$-1"))
             {
                 None => Phase::Sending(now + restore.request.command().0),
                 Some(Outcome::Stopped) => {

@@ -112,9 +112,9 @@ impl Servers {
             .running
             .iter()
             .filter(|(node, _)| cluster.host(**node).runs());
-        let stepped = cluster.step(awake.map(|(_, it)| it.due).fold(until, Time::min))?;
-        self.running.retain(|&node, it| {
-            cluster.view(node).is_some() && cluster.counts(node).starts == it.start
+        let stepped = cluster.step(awake.map(|(_, server)| server.due).fold(until, Time::min))?;
+        self.running.retain(|&node, server| {
+            cluster.view(node).is_some() && cluster.counts(node).starts == server.start
         });
         for (&node, server) in &mut self.running {
             let member_has_run = stepped == Some(node) && !core::mem::take(&mut server.has_woken);

@@ -16,8 +16,8 @@ impl<P: Default> Rollout<'_, P> {
         let export = old.export().map_err(fails(Old))?;
         let lost = old
             .shape()
-            .and_then(|it| new.lost_initial_value(&export, &it));
-        lost.map_or(Ok(()), |it| Err(lost_initial_value(&it)))
+            .and_then(|shape| new.lost_initial_value(&export, &shape));
+        lost.map_or(Ok(()), |difference| Err(lost_initial_value(&difference)))
     }
 
     /// Tries the integers of the old binary's state, and of a command that it has sent.
@@ -27,9 +27,9 @@ impl<P: Default> Rollout<'_, P> {
         };
         let [old, new] = &mut self
             .binaries
-            .map(|it| move |bytes: &[u8]| it.decodes(bytes));
+            .map(|binary| move |bytes: &[u8]| binary.decodes(bytes));
         (self.command_widths.compare(bytes, shape, [old, new]))
-            .map_err(|it| narrowed("a command", &it))?;
+            .map_err(|value| narrowed("a command", &value))?;
         let reference = &self.references[Old as usize].content;
         let Some(shape) = reference.shape() else {
             return Ok(());
@@ -37,18 +37,18 @@ impl<P: Default> Rollout<'_, P> {
         let export = reference.export().map_err(fails(Old))?;
         let scratches = self.scratches.each_mut();
         let [old, new] =
-            &mut scratches.map(|it| move |bytes: &[u8]| it.content.import(bytes).is_ok());
+            &mut scratches.map(|scratch| move |bytes: &[u8]| scratch.content.import(bytes).is_ok());
         (self.state_widths.compare(&export, &shape, [old, new]))
-            .map_err(|it| narrowed("the state", &it))
+            .map_err(|value| narrowed("the state", &value))
     }
 
     /// Checks the application's invariants, and counts the latest command.
     pub(super) fn review(&mut self) -> Result<(), String> {
         let [old, new] = &mut self.references;
         (old.content.review(&mut Coverage::default()))
-            .map_err(|it| self.at.breaks_invariant(Old, &it))?;
+            .map_err(|error| self.at.breaks_invariant(Old, &error))?;
         (new.content.review(&mut self.tested.coverage))
-            .map_err(|it| self.at.breaks_invariant(New, &it))
+            .map_err(|error| self.at.breaks_invariant(New, &error))
     }
 
     pub(super) fn compare_nodes(&mut self) -> Result<(), String> {
@@ -100,7 +100,7 @@ impl<P: Default> Rollout<'_, P> {
         let alarms = self
             .references
             .each_ref()
-            .map(|it| it.content.alarm(self.at.active));
+            .map(|reference| reference.content.alarm(self.at.active));
         if let [Some(_), None] = alarms {
             return Err(self.at.alarm_is_lost());
         }
@@ -121,12 +121,12 @@ impl<P: Default> Rollout<'_, P> {
     }
 
     fn differs(&self, side: Side, origin: &str, difference: Option<Difference>) -> String {
-        let detail = difference.map_or("another state".to_owned(), |it| {
+        let detail = difference.map_or("another state".to_owned(), |difference| {
             format!(
                 "another state ({} is {} instead of {})",
-                it.place(),
-                it.values[1],
-                it.values[0]
+                difference.place(),
+                difference.values[1],
+                difference.values[0]
             )
         });
         self.at.replica_differs(side, origin, &detail)

@@ -103,13 +103,16 @@ impl QuorumRtts {
             let members = cx.state().membership();
             let reports = members.voters().filter_map(|id| self.report_of(cx, id));
             let reports: Vec<_> = reports.collect();
-            let best = reports.iter().min_by_key(|it| it.quorum_rtt).copied();
+            let best = reports
+                .iter()
+                .min_by_key(|report| report.quorum_rtt)
+                .copied();
             best.filter(|_| reports.len() >= members.majority())
         };
         let of_leader = cx.known_leader().and_then(|id| self.report_of(cx, id));
         let report = of_leader
             .or_else(of_best_voter)
-            .filter(|it| it.loses_lease)?;
+            .filter(|report| report.loses_lease)?;
         suitable_timeout(&cx.settings.config, report.quorum_rtt)
     }
 
@@ -188,7 +191,11 @@ pub(crate) fn probe_new_voters(cx: &mut Context) {
         sent_at: cx.now,
         report: None,
     };
-    for id in Vec::from_iter(cx.voters().filter(|it| it.is_unmeasured()).map(|it| it.id)) {
+    for id in Vec::from_iter(
+        cx.voters()
+            .filter(|peer| peer.is_unmeasured())
+            .map(|peer| peer.id),
+    ) {
         send(cx, id, probe);
     }
 }

@@ -27,7 +27,7 @@ impl Compaction {
     ) {
         let reason = self
             .due(cx, space)
-            .filter(|it| self.can_begin(cx, position, *it));
+            .filter(|reason| self.can_begin(cx, position, *reason));
         self.is_requested = false;
         let Some(reason) = reason else {
             return;

@@ -64,7 +64,9 @@ impl Compaction {
 
     /// What the handshakes say about this member's exports. It changes at most once per election timeout.
     pub(crate) fn reports_no_exports(&self) -> bool {
-        self.exports.as_ref().is_some_and(|it| it.is_unable)
+        self.exports
+            .as_ref()
+            .is_some_and(|exports| exports.is_unable)
     }
 
     /// The member has started over on the same disk, so its report stands until the next tick.
@@ -77,19 +79,22 @@ impl Compaction {
     pub(crate) fn lacks_space_to_export(&self) -> bool {
         self.exports
             .as_ref()
-            .is_some_and(|it| it.size.shortfall().is_some())
+            .is_some_and(|exports| exports.size.shortfall().is_some())
     }
 
     pub(crate) fn has_export_just_failed(&self, cx: &Context) -> bool {
         self.exports
             .as_ref()
-            .is_some_and(|it| it.has_just_overflowed(cx))
+            .is_some_and(|exports| exports.has_just_overflowed(cx))
     }
 
     /// Whether the newest snapshot of a database has its data.
     pub(crate) fn holds_export(&self) -> bool {
-        let newest = self.newest.as_ref().filter(|it| !it.is_placeholder());
-        self.exports.is_some() && newest.is_some_and(|it| it.kind != Kind::Checkpoint)
+        let newest = self
+            .newest
+            .as_ref()
+            .filter(|snapshot| !snapshot.is_placeholder());
+        self.exports.is_some() && newest.is_some_and(|snapshot| snapshot.kind != Kind::Checkpoint)
     }
 
     /// The exports of a database that must stay on disk.
@@ -141,7 +146,7 @@ impl Compaction {
         let may_speculate = self.may_speculate(cx);
         // The entries after a snapshot may all have made the state larger, or smaller.
         let is_current = self.growth == 0 || !may_speculate && !self.has_failed();
-        match self.newest().map(|it| it.length) {
+        match self.newest().map(|snapshot| snapshot.length) {
             Some(length) if is_current => Some(fits(length)),
             Some(length) if fits(length + self.growth) => Some(true),
             newest => {
@@ -157,7 +162,10 @@ impl Compaction {
         position: LogPosition,
         error: &StoreError,
     ) {
-        if self.sendable().is_some_and(|it| it.position == position) {
+        if self
+            .sendable()
+            .is_some_and(|snapshot| snapshot.position == position)
+        {
             cx.mark(Marker::CorruptSnapshotReplaced);
             match &mut self.exports {
                 Some(exports) => exports.withdraw(),

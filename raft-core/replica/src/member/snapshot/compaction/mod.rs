@@ -108,18 +108,19 @@ impl Compaction {
             let (state, position) = (cx.state(), snapshot.position);
             let term = state.log().and_then(|log| log.term_at(position.index));
             ensure(
-                position.index <= state.commit() && term.is_none_or(|it| it == position.term),
+                position.index <= state.commit() && term.is_none_or(|term| term == position.term),
                 "a snapshot is written of a committed entry",
             )?;
             ensure(
                 state
                     .members_at(position.index)
-                    .is_none_or(|it| *it == snapshot.members),
+                    .is_none_or(|membership| *membership == snapshot.members),
                 "a snapshot holds the members as of its last entry",
             )?;
         }
         ensure(
-            self.newest().is_none_or(|it| !it.is_placeholder()),
+            self.newest()
+                .is_none_or(|snapshot| !snapshot.is_placeholder()),
             "a placeholder never counts as a state",
         )
     }
@@ -133,12 +134,12 @@ impl Compaction {
 
     /// The position of the newest snapshot, in any condition.
     pub(crate) fn position(&self) -> Option<LogPosition> {
-        self.newest.as_ref().map(|it| it.position)
+        self.newest.as_ref().map(|snapshot| snapshot.position)
     }
 
     /// The size of the newest snapshot, in any condition.
     pub(super) fn length(&self) -> u64 {
-        self.newest.as_ref().map_or(0, |it| it.length)
+        self.newest.as_ref().map_or(0, |snapshot| snapshot.length)
     }
 
     pub(super) fn growth(&self) -> u64 {

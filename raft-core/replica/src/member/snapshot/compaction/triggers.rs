@@ -99,14 +99,14 @@ impl Compaction {
             !cx.is_joining() && !self.newest.as_ref().is_some_and(Snapshot::is_placeholder);
         let changes_kind = match reason {
             Reason::FollowerRequest => {
-                let is_outdated = |it: &Snapshot| it.position.index < position.index;
+                let is_outdated = |snapshot: &Snapshot| snapshot.position.index < position.index;
                 self.exports.is_some() && self.sendable().is_none_or(is_outdated)
             }
             _ => reason == Reason::ExportUnused,
         };
         let is_later = self
             .newest()
-            .is_none_or(|it| it.position.index < position.index);
+            .is_none_or(|snapshot| snapshot.position.index < position.index);
         is_ready && has_state && !cx.snapshot_kind.is_missing() && (is_later || changes_kind)
     }
 }

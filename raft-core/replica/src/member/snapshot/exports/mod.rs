@@ -74,7 +74,8 @@ impl Exports {
             "one export is written at a time",
         )?;
         ensure(
-            self.current().is_none_or(|it| it.kind != Kind::Checkpoint),
+            self.current()
+                .is_none_or(|snapshot| snapshot.kind != Kind::Checkpoint),
             "a checkpoint has no data, and is never offered",
         )
     }
@@ -99,14 +100,14 @@ impl Exports {
     pub(super) fn expected(&self) -> impl Iterator<Item = LogPosition> + use<> {
         let unfinished = self.unfinished().filter(|_| !self.hangs());
         self.current()
-            .map(|it| it.position)
+            .map(|snapshot| snapshot.position)
             .into_iter()
             .chain(unfinished)
     }
 
     /// The exports whose files must stay.
     pub(super) fn positions(&self) -> impl Iterator<Item = LogPosition> + use<> {
-        let current = self.current().map(|it| it.position);
+        let current = self.current().map(|snapshot| snapshot.position);
         current.into_iter().chain(self.unfinished())
     }
 
@@ -117,7 +118,7 @@ impl Exports {
     /// The size of the export that is being written, as far as that is known.
     pub(super) fn expected_length(&self) -> u64 {
         let writing = self.writing.as_ref();
-        writing.map_or(0, |it| it.bytes().max(self.size.estimate()))
+        writing.map_or(0, |writing| writing.bytes().max(self.size.estimate()))
     }
 
     /// Whether an export is being written, and can be expected to end.
@@ -137,12 +138,15 @@ impl Exports {
     /// Whether an attempt has found no space a moment ago.
     pub(super) fn has_just_overflowed(&self, cx: &Context) -> bool {
         let failed = self.failed.as_ref();
-        failed.is_some_and(|it| it.errors == 0 && cx.now < it.retry_at)
+        failed.is_some_and(|failed| failed.errors == 0 && cx.now < failed.retry_at)
     }
 
     /// The latest error, while attempts keep failing.
     fn lasting_error(&self, cx: &Context) -> Option<&str> {
-        let failed = self.failed.as_ref().filter(|it| it.errors >= MAX_ERRORS)?;
+        let failed = self
+            .failed
+            .as_ref()
+            .filter(|failed| failed.errors >= MAX_ERRORS)?;
         let is_recent = cx.since(failed.retry_at) < times::SILENCE_TIMEOUTS * cx.election_timeout();
         (is_recent || self.writing.is_some()).then_some(&failed.reason)
     }
@@ -169,7 +173,10 @@ impl Exports {
     /// The request outlasts a checkpoint in progress. Under load there may always be one.
     pub(super) fn request(&mut self, cx: &Context) {
         self.awaited_until = cx.now + times::SILENCE_TIMEOUTS * cx.election_timeout();
-        let is_pausing = self.failed.as_ref().is_some_and(|it| cx.now < it.retry_at);
+        let is_pausing = self
+            .failed
+            .as_ref()
+            .is_some_and(|failed| cx.now < failed.retry_at);
         self.is_requested |= !is_pausing && self.writing.is_none();
     }
 
@@ -180,17 +187,20 @@ impl Exports {
     /// Whether a new export may differ from the latest one, and is worth its cost even if that is unlikely.
     pub(super) fn may_speculate(&self, cx: &Context) -> bool {
         let measured = self.measured.as_ref();
-        measured.is_none_or(|it| it.index < cx.state().commit() && it.pauses_until <= cx.now)
+        measured.is_none_or(|measured| {
+            measured.index < cx.state().commit() && measured.pauses_until <= cx.now
+        })
     }
 
     /// Whether an empty disk could receive and import the database. `None` if only a new export can tell, which is then requested.
     pub(super) fn fits_into(&mut self, cx: &Context, capacity: u64) -> Option<bool> {
-        let is_current =
-            |it: &&Measured| it.index == cx.state().commit() || cx.now < it.current_until;
+        let is_current = |measured: &&Measured| {
+            measured.index == cx.state().commit() || cx.now < measured.current_until
+        };
         let length = self.measured.as_ref().filter(is_current);
         let fits = self
             .size
-            .fits_into(cx, capacity, length.map(|it| it.length));
+            .fits_into(cx, capacity, length.map(|measured| measured.length));
         if fits.is_none() {
             self.request(cx);
         }
@@ -211,7 +221,12 @@ impl Exports {
 
     /// Continues or fails the export that has waited for a checkpoint.
     pub(super) fn checkpoint_ended(&mut self, cx: &mut Context, error: Option<&io::Error>) {
-        match (self.writing.as_mut().filter(|it| !it.is_running()), error) {
+        match (
+            self.writing
+                .as_mut()
+                .filter(|writing| !writing.is_running()),
+            error,
+        ) {
             (Some(writing), None) => writing.run(cx),
             (Some(_), Some(error)) => self.fail(cx, error),
             (None, _) => {}
@@ -219,7 +234,7 @@ impl Exports {
     }
 
     pub(super) fn checkpoint_skipped(&mut self) {
-        self.writing.take_if(|it| !it.is_running());
+        self.writing.take_if(|writing| !writing.is_running());
     }
 
     pub(super) fn written(&mut self, cx: &Context, export: &Snapshot) {
@@ -245,7 +260,10 @@ impl Exports {
         });
         self.kept_until = cx.now + times::SILENCE_TIMEOUTS * cx.election_timeout();
         // The member may have received a later one in the meantime.
-        if self.current().is_none_or(|it| it.position.index <= index) {
+        if self
+            .current()
+            .is_none_or(|snapshot| snapshot.position.index <= index)
+        {
             self.add(export);
         }
     }
@@ -257,7 +275,7 @@ impl Exports {
         };
         cx.mark(Marker::ExportFailed);
         self.record_cost(cx, writing.duration(cx));
-        let earlier = self.failed.as_ref().map(|it| it.errors);
+        let earlier = self.failed.as_ref().map(|failed| failed.errors);
         let (errors, remedy) = match is_full(error) {
             true => (
                 0,
@@ -288,7 +306,7 @@ impl Exports {
         let was_unable = self.is_unable;
         self.is_unable = self.status(cx).is_some();
         // The pause after a long export is long, too. It is pointless once the space that was missing has appeared.
-        if let Some(failed) = self.failed.as_mut().filter(|it| it.errors == 0)
+        if let Some(failed) = self.failed.as_mut().filter(|failed| failed.errors == 0)
             && was_unable
             && !self.is_unable
         {
@@ -313,6 +331,6 @@ impl Exports {
     ) {
         let is_due = self.kept_until <= cx.now;
         self.current
-            .take_if(|export| is_due && in_use.all(|it| it != export.position));
+            .take_if(|export| is_due && in_use.all(|position| position != export.position));
     }
 }

@@ -154,13 +154,13 @@ impl LogStatus {
     /// unknown, it must lag by at most 100 entries. An [overloaded leader](LogStatus::overloaded_leader) need not have caught up. A
     /// member with a [wrong state](Condition::WrongState) is not ready.
     pub fn is_ready(&self, id: NodeId) -> bool {
-        let is_up_to_date = |it: &MemberStatus| {
-            let lags_little = it.lacks.is_some_and(|lag| lag <= FEW_ENTRIES);
-            it.id == id
-                && (it.votes || it.learner)
-                && (it.caught_up.unwrap_or(lags_little) || self.overloaded_leader == Some(id))
-                && !it.conditions.contains(&Condition::Stopping)
-                && !it.conditions.contains(&Condition::WrongState)
+        let is_up_to_date = |status: &MemberStatus| {
+            let lags_little = status.lacks.is_some_and(|lag| lag <= FEW_ENTRIES);
+            status.id == id
+                && (status.votes || status.learner)
+                && (status.caught_up.unwrap_or(lags_little) || self.overloaded_leader == Some(id))
+                && !status.conditions.contains(&Condition::Stopping)
+                && !status.conditions.contains(&Condition::WrongState)
         };
         self.term_committed
             && !self.removed

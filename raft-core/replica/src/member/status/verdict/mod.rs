@@ -165,7 +165,7 @@ impl Voters<'_> {
     }
 
     fn is_witness(&self, id: NodeId) -> bool {
-        self.survey.report(id).is_some_and(|it| it.witness)
+        self.survey.report(id).is_some_and(|report| report.witness)
     }
 
     /// A witness or a paused node leads if no other voter can, but starts no program. A forgotten pause makes that last.
@@ -174,14 +174,14 @@ impl Voters<'_> {
             return Vec::new();
         };
         let member = self.survey.member(leader);
-        let has = |condition| member.is_some_and(|it| it.conditions.contains(&condition));
+        let has = |condition| member.is_some_and(|status| status.conditions.contains(&condition));
         let lacks_program = has(Condition::NoProgram);
         if !(lacks_program || report.paused && has(Condition::ProgramDown)) {
             return Vec::new();
         }
         let witness = (report.witness)
             .then(|| format!("the program runs nowhere while node {leader}, a witness, leads"));
-        let is_paused = |id: &&NodeId| self.survey.report(**id).is_some_and(|it| it.paused);
+        let is_paused = |id: &&NodeId| self.survey.report(**id).is_some_and(|report| report.paused);
         let paused = (self.voters.iter().filter(is_paused))
             .filter(|id| !self.is_witness(**id) && (**id != leader || !lacks_program))
             .map(|id| format!("node {id} is paused (use Handle::unpause there)"));
@@ -194,8 +194,13 @@ impl Voters<'_> {
         for member in self.survey.log.iter().flat_map(|log| &log.members) {
             let mut conditions = member.conditions.clone();
             conditions.retain(|_| self.survey.problem(member.id).is_none());
-            conditions.retain(|it| *it != Condition::NoProgram || !self.is_witness(member.id));
-            for condition in conditions.into_iter().filter(|it| it.scope() == scope) {
+            conditions.retain(|condition| {
+                *condition != Condition::NoProgram || !self.is_witness(member.id)
+            });
+            for condition in conditions
+                .into_iter()
+                .filter(|condition| condition.scope() == scope)
+            {
                 nodes
                     .entry(condition)
                     .or_default()
@@ -211,8 +216,8 @@ impl Voters<'_> {
 
     fn verdict(&self) -> Verdict {
         let (node, all, majority) = (self.survey.node, self.voters.len(), self.majority());
-        let silent = self.count(|it| it == Some(HealthProblem::Silent));
-        let excluded = self.count(|it| it == Some(HealthProblem::Excluded));
+        let silent = self.count(|problem| problem == Some(HealthProblem::Silent));
+        let excluded = self.count(|problem| problem == Some(HealthProblem::Excluded));
         let responding = all - silent - excluded;
         let mut no_majority = format!(
             "unavailable, no majority: this node reaches {responding} of {all} voters, and needs {majority}"
@@ -227,16 +232,16 @@ impl Voters<'_> {
                 Some(id) => format!("unknown: the leader, node {id}, does not respond"),
                 None => {
                     let cause = self.waiting_copy().or_else(|| self.slow_links());
-                    let cause = cause.map(|it| format!(", but {it}"));
+                    let cause = cause.map(|cause| format!(", but {cause}"));
                     let cause = cause.unwrap_or_default();
                     format!("unavailable, no leader: {responding} of {all} voters respond{cause}")
                 }
             });
         };
         let problems = self.problems().join("; ");
-        let storing = self.count(|it| {
+        let storing = self.count(|problem| {
             matches!(
-                it,
+                problem,
                 None | Some(
                     HealthProblem::Behind
                         | HealthProblem::MissesVoters
@@ -273,7 +278,7 @@ impl Voters<'_> {
         let trouble = |id| self.survey.member(id).and_then(|member| member.trouble);
         let diagnosis = self.survey.log.and_then(|log| log.cannot_commit);
         let is_general =
-            |it: &Cause| *it != Cause::NoLeader && Some(*it) != trouble(self.survey.node);
+            |cause: &Cause| *cause != Cause::NoLeader && Some(*cause) != trouble(self.survey.node);
         trouble(leader).or(diagnosis.filter(is_general))
     }
 
@@ -282,15 +287,18 @@ impl Voters<'_> {
         let is_successor = |id: &&NodeId| {
             **id != leader
                 && self.survey.problem(**id).is_none()
-                && self.survey.report(**id).is_some_and(|it| it.may_lead)
+                && self
+                    .survey
+                    .report(**id)
+                    .is_some_and(|report| report.may_lead)
                 && (self.survey.member(**id))
-                    .is_none_or(|it| !it.conditions.contains(&Condition::NoProgram))
+                    .is_none_or(|status| !status.conditions.contains(&Condition::NoProgram))
         };
         let successors = self.voters.iter().filter(is_successor).count();
-        let spare = (self.count(|it| it.is_none())).saturating_sub(self.majority());
+        let spare = (self.count(|problem| problem.is_none())).saturating_sub(self.majority());
         // The leader also counts the voters that it does not name, and knows the latest membership.
-        let assessed = self.survey.log.and_then(|it| it.spare_voters);
-        let spare = assessed.map_or(spare, |it| it.min(spare));
+        let assessed = self.survey.log.and_then(|log| log.spare_voters);
+        let spare = assessed.map_or(spare, |assessed| assessed.min(spare));
         let mut problems = self.problems();
         if spare > 0 && self.misses_heartbeats() {
             return Verdict::without_tolerance(format!(
@@ -323,7 +331,7 @@ impl Voters<'_> {
     /// Without heartbeats, the node that was asked does not learn what the leader holds against the other voters.
     fn misses_heartbeats(&self) -> bool {
         let (survey, node) = (self.survey, self.survey.node);
-        let impairment = survey.member(node).and_then(|it| it.doubt);
+        let impairment = survey.member(node).and_then(|status| status.doubt);
         survey.is_cut_off(node) || impairment == Some(Impairment::Unresponsive)
     }
 }

@@ -68,20 +68,22 @@ impl Survey<'_> {
         };
         let (member, leader) = (self.member(id), self.leader());
         let has_lost = self.log.is_some_and(|log| log.lost.contains(&id));
-        let trouble = (has_lost.then_some(Cause::EntriesLost)).or(member.and_then(|it| it.trouble));
-        if id == self.node && self.log.is_some_and(|it| it.waits_for.is_some()) {
+        let trouble =
+            (has_lost.then_some(Cause::EntriesLost)).or(member.and_then(|status| status.trouble));
+        if id == self.node && self.log.is_some_and(|log| log.waits_for.is_some()) {
             return Some(HealthProblem::Waiting);
         } else if self.is_cut_off(id) {
             return Some(HealthProblem::CutOff);
         } else if trouble.is_some() {
             return Some(HealthProblem::Trouble(trouble));
-        } else if member.is_some_and(|it| it.conditions.contains(&Condition::Stopping)) {
+        } else if member.is_some_and(|status| status.conditions.contains(&Condition::Stopping)) {
             return Some(HealthProblem::Stopping);
         }
         // Without a leader, there is nothing to catch up with.
         let (_, leader) = leader?;
-        let is_behind = self.lags(id) || member.is_some_and(|it| it.caught_up == Some(false));
-        match member.and_then(|it| it.doubt) {
+        let is_behind =
+            self.lags(id) || member.is_some_and(|status| status.caught_up == Some(false));
+        match member.and_then(|status| status.doubt) {
             Some(Impairment::DiskFull) => Some(HealthProblem::Trouble(Some(Cause::DiskFull))),
             Some(Impairment::Other) => Some(HealthProblem::Trouble(None)),
             Some(Impairment::Unresponsive) => Some(HealthProblem::Unresponsive),
@@ -103,7 +105,7 @@ impl Survey<'_> {
     /// Whether no member has a problem that often ends within a moment, so that repeating the survey is of no use.
     pub fn is_settled(&self) -> bool {
         let is_doubted = |id| {
-            let impairment = self.member(id).and_then(|it| it.doubt);
+            let impairment = self.member(id).and_then(|status| status.doubt);
             self.report(id).is_some()
                 && matches!(
                     impairment,

@@ -75,8 +75,10 @@ impl<'a> Survey<'a> {
     /// How many members the leader will promote by itself once they have caught up: replacement disks and extra nodes.
     pub(super) fn pending_promotions(&self) -> usize {
         let is_healing = |id| self.log.is_some_and(|log| log.missing.contains(&id));
-        let learners = self.members().filter(|it| !it.votes);
-        learners.filter(|it| it.extra || is_healing(it.id)).count()
+        let learners = self.members().filter(|status| !status.votes);
+        learners
+            .filter(|status| status.extra || is_healing(status.id))
+            .count()
     }
 
     /// What a member says about itself, if it has responded. An excluded disk does not speak for the member: it may even lead another
@@ -105,7 +107,7 @@ impl<'a> Survey<'a> {
 
     /// Whether a member responds, but has not reached the goal.
     pub(super) fn lags(&self, id: NodeId) -> bool {
-        let reached = self.report(id).and_then(|it| it.commit);
+        let reached = self.report(id).and_then(|report| report.commit);
         reached.is_some() && reached < self.goal
     }
 

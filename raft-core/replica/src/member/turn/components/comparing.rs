@@ -15,7 +15,7 @@ impl Components {
         };
         if self.applier.applying().index < index
             && index < through.index
-            && let Some(term) = self.log.entries().entry(index).map(|it| it.term)
+            && let Some(term) = self.log.entries().entry(index).map(|entry| entry.term)
         {
             if self.replay.is_under_way() {
                 cx.mark(Marker::ComparisonSplitsReplay);

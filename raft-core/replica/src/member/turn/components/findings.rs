@@ -18,8 +18,8 @@ impl Components {
             let lagged_at = peer.is_behind().then_some(cx.now);
             // These ticks count only while the follower keeps up, because the limit matters most when it stalls.
             let progress = peer.progress().filter(|_| cx.votes(id) == Some(true));
-            let tight_ticks = progress.map_or(0, |it| {
-                let keeps_up = peer.is_in_touch() && it.matched >= cx.state().commit();
+            let tight_ticks = progress.map_or(0, |progress| {
+                let keeps_up = peer.is_in_touch() && progress.matched >= cx.state().commit();
                 (peer.record().log.tight_ticks).saturating_sub(keeps_up.into())
             });
             let differs = self.comparisons.divergence().should_not_lead(cx, id);

@@ -128,8 +128,12 @@ impl Components {
         if is_demotion || !accepts_term(cx, from, message.term) {
             return;
         }
-        let bytes = contents.iter().flatten().map(|it| it.len() as u64).sum();
-        let largest = contents.iter().flatten().map(|it| it.len()).max();
+        let bytes = contents
+            .iter()
+            .flatten()
+            .map(|command| command.len() as u64)
+            .sum();
+        let largest = contents.iter().flatten().map(|command| command.len()).max();
         self.requests.breaks.progressed(largest.unwrap_or(0));
         for entry in contents.iter().flatten() {
             self.unanswered.entry_received(entry);
@@ -280,7 +284,7 @@ impl Components {
         let actions = cx.step(Event::SnapshotReceived { position, members });
         if let NewSnapshot::Downloaded(snapshot) = new {
             let installs =
-                |it: &Action| matches!(it, Action::Log(LogAction::InstallSnapshot { .. }));
+                |action: &Action| matches!(action, Action::Log(LogAction::InstallSnapshot { .. }));
             let is_installed = actions.iter().any(installs);
             self.snapshots.receiver.keep(cx, snapshot, is_installed);
         }
@@ -289,7 +293,10 @@ impl Components {
     /// Old entries were read from disk. A snapshot can replace unreadable ones only if they have been applied.
     fn entries_read(&mut self, cx: &Context, read: ReadResult) -> Result<(), Failure> {
         let (request, first) = (read.request, read.request.first);
-        let is_deleted = cx.state().log().is_some_and(|it| first <= it.base().index);
+        let is_deleted = cx
+            .state()
+            .log()
+            .is_some_and(|log| first <= log.base().index);
         let entries = match read.entries {
             Ok(entries) => entries,
             Err(_) if is_deleted || request.last > self.log.entries().after() => Vec::new(),

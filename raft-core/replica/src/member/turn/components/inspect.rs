@@ -29,7 +29,7 @@ impl Fitness for Components {
 
     fn is_export_blocked(&self, cx: &Context) -> bool {
         let exports = self.snapshots.compaction.exports.as_ref();
-        exports.is_some_and(|it| it.is_blocked(cx))
+        exports.is_some_and(|exports| exports.is_blocked(cx))
     }
 
     fn backlog(&self) -> usize {
@@ -64,7 +64,7 @@ impl Components {
     pub(crate) fn stamped_time(&self, index: LogIndex) -> Option<Duration> {
         let entry = self.log.entries().entry(index)?;
         let stamp = Stamp::read(&mut entry.command.as_deref().unwrap_or_default());
-        Some(stamp.map_or(Duration::ZERO, |it| it.time))
+        Some(stamp.map_or(Duration::ZERO, |stamp| stamp.time))
     }
 
     pub(crate) fn own_log(&self, cx: &Context) -> OwnLog {
@@ -177,7 +177,7 @@ impl Components {
         // The core's commit index also covers entries that still wait for the disk, and would hide that it hangs.
         let stored = self.log.commit.max(self.applier.applying()).index;
         let mut status = LogStatus {
-            cannot_export: exports.and_then(|it| it.status(cx)),
+            cannot_export: exports.and_then(|exports| exports.status(cx)),
             last: cx.state().last_log().index,
             commit: cx.state().commit().min(stored),
             applied: self.applier.applied().through,

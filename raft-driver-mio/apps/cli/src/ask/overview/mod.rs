@@ -46,10 +46,10 @@ pub(super) fn of(survey: &Survey) -> String {
     let refusals = survey.status.log.iter().flat_map(|log| &log.refused_joins);
     let refusals: String = refusals.map(|sentence| format!("{sentence}\n")).collect();
     let versions = survey.status.log.as_ref().and_then(describe_versions);
-    let versions = versions.map_or(String::new(), |it| it + "\n");
-    let is_rehearsal = survey.status.log.as_ref().is_some_and(|it| it.rehearsal);
+    let versions = versions.map_or(String::new(), |line| line + "\n");
+    let is_rehearsal = survey.status.log.as_ref().is_some_and(|log| log.rehearsal);
     let rehearsal = if is_rehearsal { REHEARSAL } else { "" };
-    let hold = Hold::of_program(&survey.status).map_or(String::new(), |it| it.explain() + "\n");
+    let hold = Hold::of_program(&survey.status).map_or(String::new(), |hold| hold.explain() + "\n");
     format!(
         "{table}\n{rehearsal}{hold}{versions}{refusals}{}\n",
         findings.verdict().text
@@ -58,7 +58,7 @@ pub(super) fn of(survey: &Survey) -> String {
 
 /// `None` until a version is active.
 pub(super) fn describe_versions(log: &LogStatus) -> Option<String> {
-    let active = Some(log.active_version).filter(|it| *it > 0)?;
+    let active = Some(log.active_version).filter(|version| *version > 0)?;
     let mut text = format!("state machine: version {active} is active");
     if log.supported_version > active || log.max_version.is_some() {
         text += &format!(", this node supports {}", log.supported_version);

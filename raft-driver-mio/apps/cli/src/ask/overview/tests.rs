@@ -107,18 +107,22 @@ fn only_voters_add_to_the_tolerance() {
         assert_verdict(voters, |_| {}, &format!("healthy, tolerates {tolerates}"));
     }
     let expected = "degraded, tolerates 1 failure: node 4 does not respond";
-    assert_verdict(3, |it| silence(it, &[4]), expected);
+    assert_verdict(3, |survey| silence(survey, &[4]), expected);
 }
 
 #[test]
 fn a_missing_voter_or_a_second_cluster_is_not_healthy() {
     let expected =
         "degraded, tolerates no failure: node 7 is missing (start it, or use raft remove)";
-    assert_verdict(2, |it| log(it).missing = vec![NodeId(7)], expected);
+    assert_verdict(2, |survey| log(survey).missing = vec![NodeId(7)], expected);
     let expected = "degraded, tolerates no failure: node 3 has not regained its vote";
-    assert_verdict(2, |it| log(it).missing = vec![NodeId(3)], expected);
+    assert_verdict(2, |survey| log(survey).missing = vec![NodeId(3)], expected);
     let expected = "degraded, tolerates 1 failure: a node with the id 7 belongs to a second cluster (stop one of the two clusters, and keep its files)";
-    assert_verdict(3, |it| log(it).other_cluster = Some(NodeId(7)), expected);
+    assert_verdict(
+        3,
+        |survey| log(survey).other_cluster = Some(NodeId(7)),
+        expected,
+    );
 }
 
 #[test]
@@ -127,7 +131,7 @@ fn a_node_that_cannot_export_its_database_is_not_healthy() {
     let conditions = || [Condition::CannotExport].into();
     assert_verdict(
         3,
-        |it| log(it).members[2].conditions = conditions(),
+        |survey| log(survey).members[2].conditions = conditions(),
         expected,
     );
 }
@@ -135,7 +139,11 @@ fn a_node_that_cannot_export_its_database_is_not_healthy() {
 #[test]
 fn a_differing_state_degrades_the_cluster() {
     let expected = "degraded, tolerates 1 failure: the state of node 2 differs (see raft compare)";
-    assert_verdict(3, |it| log(it).differing = vec![NodeId(2)], expected);
+    assert_verdict(
+        3,
+        |survey| log(survey).differing = vec![NodeId(2)],
+        expected,
+    );
 }
 
 #[test]
@@ -143,7 +151,7 @@ fn links_that_are_too_slow_for_the_lease_are_not_healthy() {
     let expected = "degraded, tolerates 1 failure: the links are too slow for the leader's lease (stop all nodes, and start them with --election-timeout 1.1s)";
     assert_verdict(
         3,
-        |it| it.status.needed_election_timeout_seconds = Some(1.1),
+        |survey| survey.status.needed_election_timeout_seconds = Some(1.1),
         expected,
     );
 }
@@ -151,29 +159,29 @@ fn links_that_are_too_slow_for_the_lease_are_not_healthy() {
 #[test]
 fn a_voter_with_any_problem_does_not_count() {
     let changes: [(fn(&mut Survey), _); 7] = [
-        (|it| silence(it, &[3]), "does not respond"),
+        (|survey| silence(survey, &[3]), "does not respond"),
         (
-            |it| report(it, 3).leader = None,
+            |survey| report(survey, 3).leader = None,
             "does not follow the leader",
         ),
         (
-            |it| report(it, 3).term = Term(1),
+            |survey| report(survey, 3).term = Term(1),
             "does not follow the leader",
         ),
         (
-            |it| report(it, 3).log = Some(LogStatus::default()),
+            |survey| report(survey, 3).log = Some(LogStatus::default()),
             "has not caught up",
         ),
         (
-            |it| log(it).members[2].caught_up = Some(false),
+            |survey| log(survey).members[2].caught_up = Some(false),
             "has not caught up",
         ),
         (
-            |it| log(it).members[2].trouble = Some(Cause::DiskFull),
+            |survey| log(survey).members[2].trouble = Some(Cause::DiskFull),
             "accepts no entries (a disk is full)",
         ),
         (
-            |it| log(it).lost.push(NodeId(3)),
+            |survey| log(survey).lost.push(NodeId(3)),
             "accepts no entries (a member has lost entries)",
         ),
     ];
@@ -185,17 +193,18 @@ fn a_voter_with_any_problem_does_not_count() {
 
 #[test]
 fn the_lag_of_a_busy_cluster_is_no_problem() {
-    let commits_more = |it: &mut Survey| report(it, 1).log.as_mut().unwrap().commit.0 += 5_000;
+    let commits_more =
+        |survey: &mut Survey| report(survey, 1).log.as_mut().unwrap().commit.0 += 5_000;
     assert_verdict(3, commits_more, "healthy, tolerates 1 failure");
 }
 
 #[test]
 fn the_leader_must_have_a_successor() {
-    let pause = |it: &mut Survey| report(it, 2).paused = true;
+    let pause = |survey: &mut Survey| report(survey, 2).paused = true;
     assert_verdict(3, pause, "healthy, tolerates 1 failure");
-    let both = |it: &mut Survey| {
-        pause(it);
-        report(it, 3).witness = true;
+    let both = |survey: &mut Survey| {
+        pause(survey);
+        report(survey, 3).witness = true;
     };
     let expected =
         "degraded, tolerates no failure: too few of the other voters may become the leader";
@@ -205,12 +214,12 @@ fn the_leader_must_have_a_successor() {
 #[test]
 fn followers_that_do_not_hear_each_other_cannot_replace_the_leader() {
     let expected = "degraded, tolerates no failure: node 3 does not hear all other voters";
-    assert_verdict(3, |it| report(it, 3).voters_reachable = 2, expected);
+    assert_verdict(3, |survey| report(survey, 3).voters_reachable = 2, expected);
     let expected = "degraded, tolerates no failure: node 2 does not hear all other voters; node 3 does not hear all other voters";
-    let both = |it: &mut Survey| (2..=3).for_each(|id| report(it, id).voters_reachable = 2);
+    let both = |survey: &mut Survey| (2..=3).for_each(|id| report(survey, id).voters_reachable = 2);
     assert_verdict(3, both, expected);
     // A voter that is down, and one that a read replica does not hear, are other matters.
-    let down = |it: &mut Survey| (both(it), silence(it, &[3])).1;
+    let down = |survey: &mut Survey| (both(survey), silence(survey, &[3])).1;
     assert_verdict(
         3,
         down,
@@ -218,32 +227,32 @@ fn followers_that_do_not_hear_each_other_cannot_replace_the_leader() {
     );
     assert_verdict(
         3,
-        |it| report(it, 4).voters_reachable = 1,
+        |survey| report(survey, 4).voters_reachable = 1,
         "healthy, tolerates 1 failure",
     );
 }
 
 #[test]
 fn a_cluster_without_a_leader_or_a_majority_is_unavailable() {
-    let depose = |it: &mut Survey| {
-        report(it, 1).role = RoleKind::Follower;
-        (1..=6).for_each(|id| report(it, id).leader = None);
+    let depose = |survey: &mut Survey| {
+        report(survey, 1).role = RoleKind::Follower;
+        (1..=6).for_each(|id| report(survey, id).leader = None);
     };
     assert_verdict(5, depose, "unavailable, no leader: 5 of 5 voters respond");
     let expected = "unavailable, no majority: this node reaches 2 of 5 voters, and needs 3";
-    let split = |it: &mut Survey| {
-        report(it, 1).voters_reachable = 2;
-        silence(it, &[3, 4, 5]);
+    let split = |survey: &mut Survey| {
+        report(survey, 1).voters_reachable = 2;
+        silence(survey, &[3, 4, 5]);
     };
     // The leader has not stepped down yet, and the read replica does not help.
     assert_verdict(5, split, expected);
-    assert_verdict(5, |it| (depose(it), split(it)).1, expected);
+    assert_verdict(5, |survey| (depose(survey), split(survey)).1, expected);
 }
 
 #[test]
 fn empty_disks_and_the_nodes_of_another_cluster_are_no_voters() {
     let expected = "degraded, tolerates no failure: node 3 has no usable data of this cluster";
-    assert_verdict(3, |it| log(it).excluded = vec![NodeId(3)], expected);
+    assert_verdict(3, |survey| log(survey).excluded = vec![NodeId(3)], expected);
 
     // Node 1 leads the other cluster.
     let mut survey = cluster(3, 3, 0);
@@ -329,7 +338,7 @@ fn a_cluster_that_cannot_commit_is_unavailable_for_writes() {
 
 #[test]
 fn the_voters_of_a_node_without_a_log_are_its_peers() {
-    let no_log = |it: &mut Survey| (it.status.log, it.goal) = (None, None);
+    let no_log = |survey: &mut Survey| (survey.status.log, survey.goal) = (None, None);
     assert_verdict(4, no_log, "healthy, tolerates 2 failures");
 }
 

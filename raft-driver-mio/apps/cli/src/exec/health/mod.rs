@@ -64,7 +64,7 @@ impl Health {
         let command = options.health_cmd.clone();
         let mut health = Health {
             handle: handle.clone(),
-            command: command.filter(|it| !it.trim().is_empty())?,
+            command: command.filter(|command| !command.trim().is_empty())?,
             schedule: Schedule::new(options.clone()),
             run: None,
             events: events.clone(),

@@ -160,7 +160,7 @@ mod tests {
         let found = unhealthy_after(&mut Schedule::new(options.health), 1, "+hhh");
         // It has passed the first check after 3 s.
         assert_eq!(
-            found.map(|it| it - 3 + options.stop_timeout.as_secs()),
+            found.map(|second| second - 3 + options.stop_timeout.as_secs()),
             Some(28)
         );
     }

@@ -153,7 +153,8 @@ impl Supervisor {
             is_kept || self.program.pid.is_none(),
             "only the child of a keeper is shown as running",
         )?;
-        let is_leaving = self.awaits_transfer || self.exit.is_some_and(|it| it.is_shutting_down);
+        let is_leaving =
+            self.awaits_transfer || self.exit.is_some_and(|exit| exit.is_shutting_down);
         ensure(
             !is_kept || !is_leaving && !self.backoff.waiting(),
             "no child runs during a transfer, a shutdown or a backoff",
@@ -166,7 +167,7 @@ impl Supervisor {
 
     fn when_idle(&mut self, seen: &Observation) {
         if seen.has_stopped {
-            return self.act(Action::Finish(self.exit.map(|it| it.status)));
+            return self.act(Action::Finish(self.exit.map(|exit| exit.status)));
         }
         if seen.permit == Permit::Stop {
             self.act(Action::Supervise(Supervision::WorkStopped));

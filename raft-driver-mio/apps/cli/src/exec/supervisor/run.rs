@@ -48,7 +48,7 @@ impl Supervisor {
     fn cause_to_stop(&self, seen: &Observation) -> Option<Cause> {
         let must_stop = seen.permit == Permit::Stop;
         // After the first signal, the child serves until the node knows whether the other voters are stopping too.
-        let exits = self.exit.is_some_and(|it| must_stop || it.status != 0);
+        let exits = self.exit.is_some_and(|exit| must_stop || exit.status != 0);
         if seen.is_unhealthy {
             Some(Cause::Unhealthy)
         } else if exits || seen.handing_over {
@@ -148,7 +148,7 @@ impl Supervisor {
     /// The orphans may never die, so the node becomes inactive now.
     fn adopt_orphans(&mut self, end: End, is_keeper_lost: bool, seen: &Observation) {
         let ending = self.life.ending(end, seen.now);
-        ending.iter().for_each(|it| self.show_end(it));
+        ending.iter().for_each(|ending| self.show_end(ending));
         self.life = Life::Orphaned {
             ending,
             is_keeper_lost,
@@ -174,7 +174,7 @@ impl Supervisor {
                 if is_keeper_lost {
                     error!(event = "keeper_lost", node);
                 }
-                ending.inspect(|it| self.after_run(it, seen));
+                ending.inspect(|ending| self.after_run(ending, seen));
             }
             (Life::Orphaned { ending, .. }, Err(pids)) => {
                 let remedy = "two instances may run: kill these processes and their descendants before you restart this node, whose stop \
@@ -187,7 +187,7 @@ impl Supervisor {
             }
             (Life::Survived(ending), Ok(())) => {
                 self.act(Action::SetCondition(Condition::ProgramSurvived, false));
-                ending.inspect(|it| self.after_run(it, seen));
+                ending.inspect(|ending| self.after_run(ending, seen));
                 self.act(Action::SetFit(!self.backoff.waiting()));
             }
             (life, _) => self.life = life,

@@ -121,7 +121,10 @@ fn ready(status: Option<&Status>) -> Response {
     let Some(status @ Status { log: Some(log), .. }) = status else {
         return Response::json(false, &json!({ "ready": false }));
     };
-    let me = log.members.iter().find(|it| it.id == status.node_id);
+    let me = log
+        .members
+        .iter()
+        .find(|member| member.id == status.node_id);
     let joined = me.is_some_and(|me| me.votes || me.learner);
     let lacks = me.and_then(|me| me.lacks);
     let ready = status.is_ready();

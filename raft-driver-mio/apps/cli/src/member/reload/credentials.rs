@@ -21,7 +21,7 @@ pub(super) struct Credentials {
 
 impl Credentials {
     pub(super) fn of_service() -> Credentials {
-        let directory = var_os("CREDENTIALS_DIRECTORY").filter(|it| !it.is_empty());
+        let directory = var_os("CREDENTIALS_DIRECTORY").filter(|directory| !directory.is_empty());
         let Some(directory) = directory.map(PathBuf::from) else {
             return Credentials::default();
         };
@@ -32,10 +32,11 @@ impl Credentials {
         };
         let copies = directory.read_dir().into_iter().flatten().flatten();
         let originals = copies.filter_map(|copy| {
-            let candidates = split_paths(&configuration).filter(|it| it.is_absolute());
-            let mut candidates = candidates.map(|it| it.join(copy.file_name()));
-            let original =
-                candidates.find(|it| text(it).is_some_and(|it| Some(it) == text(&copy.path())))?;
+            let candidates = split_paths(&configuration).filter(|path| path.is_absolute());
+            let mut candidates = candidates.map(|path| path.join(copy.file_name()));
+            let original = candidates.find(|path| {
+                text(path).is_some_and(|content| Some(content) == text(&copy.path()))
+            })?;
             Some((copy.path(), original))
         });
         Credentials {

@@ -34,7 +34,7 @@ pub(super) struct Reminder {
 
 impl Reminder {
     pub(super) fn report(&mut self, node: &Handle, expiry: Option<SystemTime>, now: SystemTime) {
-        let stage = expiry.and_then(|it| stage(it, now));
+        let stage = expiry.and_then(|expiry| stage(expiry, now));
         node.set_condition(
             Condition::CertificateExpiring,
             stage == Some(Stage::Expiring),

@@ -54,7 +54,7 @@ fn describe_keys(keys: &Keyring) -> [String; 2] {
     let first = ids.first().map_or("", String::as_str);
     let fingerprints = keys.ids().zip(keys.fingerprints());
     let fingerprints: Vec<_> = fingerprints
-        .map(|(id, it)| format!("{id}={it:08x}"))
+        .map(|(id, fingerprint)| format!("{id}={fingerprint:08x}"))
         .collect();
     [
         format!("keys: encrypts with {first}, accepts {}", ids.join(",")),
@@ -90,7 +90,7 @@ impl Files {
         let is_deleted = |path: &&PathBuf| {
             // `canonicalize` fails for a deleted file behind /dev/fd, such as a here-document, which nobody expects to change.
             path.metadata()
-                .is_ok_and(|it| it.is_file() && it.nlink() == 0)
+                .is_ok_and(|metadata| metadata.is_file() && metadata.nlink() == 0)
                 && path.canonicalize().is_ok()
         };
         let path = self.paths().iter().find(is_deleted)?.display();
@@ -115,10 +115,10 @@ impl Files {
 
 fn sample(path: &Path, writers: &mut Writers) -> Sample {
     // Opening a pipe could block, and would take its content.
-    let metadata = path.metadata().ok().filter(|it| it.is_file());
+    let metadata = path.metadata().ok().filter(|metadata| metadata.is_file());
     let content = metadata.as_ref().and_then(|_| file::read_bytes(path).ok());
     Sample {
-        changed: metadata.map_or((0, 0), |it| (it.ctime(), it.ctime_nsec())),
+        changed: metadata.map_or((0, 0), |metadata| (metadata.ctime(), metadata.ctime_nsec())),
         content: content.unwrap_or_default().into(),
         // Ask last, so that the answer covers all writes that the content shows.
         is_being_written: writers.is_writing(path),

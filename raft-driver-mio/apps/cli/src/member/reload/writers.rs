@@ -55,7 +55,7 @@ mod linux {
         /// Watches what `path` now leads to, instead of what it led to before.
         fn watch(&mut self, path: &Path) -> Option<()> {
             let inotify = self.inotify.as_ref()?;
-            let target = path.canonicalize().ok().filter(|it| it.is_file())?;
+            let target = path.canonicalize().ok().filter(|path| path.is_file())?;
             let events = WatchFlags::MODIFY | WatchFlags::CLOSE_WRITE | WatchFlags::MOVED_TO;
             let name = target.file_name()?.as_bytes().to_vec();
             let places = [(&*target, None), (target.parent()?, Some(name))];
@@ -89,14 +89,14 @@ mod linux {
             while let Ok(event) = events.next() {
                 let watch = (
                     event.wd(),
-                    event.file_name().map(|it| it.to_bytes().to_vec()),
+                    event.file_name().map(|name| name.to_bytes().to_vec()),
                 );
                 if event.events().contains(ReadFlags::QUEUE_OVERFLOW) {
                     // A close may be among the lost events, and would block the file for good.
                     self.open.clear();
                 } else if !event.events().contains(ReadFlags::MODIFY) {
                     self.open.remove(&watch);
-                } else if self.watches.values().flatten().any(|it| *it == watch) {
+                } else if self.watches.values().flatten().any(|other| *other == watch) {
                     self.open.insert(watch);
                 }
             }
@@ -106,11 +106,13 @@ mod linux {
     /// Whether a visible process has the file open for writing.
     fn has_writer(target: &Path) -> bool {
         let list = |directory: PathBuf| directory.read_dir().into_iter().flatten().flatten();
-        let mut descriptors = list("/proc".into()).flat_map(|it| list(it.path().join("fd")));
+        let mut descriptors = list("/proc".into()).flat_map(|entry| list(entry.path().join("fd")));
         // The mode of such a link is that with which the file was opened. Following it could hang on an unrelated file system.
         descriptors.any(|link| {
-            link.path().read_link().is_ok_and(|it| it == target)
-                && link.metadata().is_ok_and(|it| !it.permissions().readonly())
+            link.path().read_link().is_ok_and(|path| path == target)
+                && link
+                    .metadata()
+                    .is_ok_and(|metadata| !metadata.permissions().readonly())
         })
     }
 

@@ -50,7 +50,7 @@ fn exported_expiry(hosts: &Hosts) -> String {
     let metrics = ask(&http_address(hosts, 1), "GET", "/metrics").2;
     let is_sample = |line: &&str| line.starts_with("raft_kv_certificate_expiry_timestamp_seconds{");
     let sample = metrics.lines().find(is_sample).expect("the metric");
-    let seconds = sample.rsplit(' ').next().and_then(|it| it.parse().ok());
+    let seconds = sample.rsplit(' ').next().and_then(|word| word.parse().ok());
     let date = Timestamp::from_second(seconds.expect("a number"));
     date.expect("a date").to_string()
 }
@@ -98,8 +98,10 @@ fn a_chain_is_read_completely_or_refused() {
         );
     }
     let relabelled = own.clone() + &middle.replace("CERTIFICATE", "TRUSTED CERTIFICATE");
-    assert!(length(&relabelled, &key).is_err_and(|it| it.starts_with("a TRUSTED CERTIFICATE")));
-    assert!(length(&(middle + &own), &key).is_err_and(|it| it.contains("does not match")));
+    assert!(
+        length(&relabelled, &key).is_err_and(|error| error.starts_with("a TRUSTED CERTIFICATE"))
+    );
+    assert!(length(&(middle + &own), &key).is_err_and(|error| error.contains("does not match")));
 }
 
 #[test]
@@ -243,7 +245,7 @@ fn comments_in_a_key_file_are_skipped() {
     ] {
         assert_eq!(length(&own, &file), Ok(1), "{file}");
     }
-    assert!(length(&own, &former).is_err_and(|it| it.contains("no private key")));
+    assert!(length(&own, &former).is_err_and(|error| error.contains("no private key")));
 }
 
 #[test]

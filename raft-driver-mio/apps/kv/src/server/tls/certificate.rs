@@ -46,7 +46,7 @@ impl Certificate {
         let (provider, problem) = (rustls::crypto::ring::default_provider(), key_problem(&key));
         let server = ServerConfig::builder_with_provider(provider.into())
             .with_safe_default_protocol_versions()
-            .and_then(|it| it.with_no_client_auth().with_single_cert(chain.clone(), key))
+            .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain.clone(), key))
             .map_err(|error| match error {
                 Error::InconsistentKeys(_) => {
                     "the private key does not match: use the key that belongs to the first certificate, and put the intermediate \
@@ -62,7 +62,10 @@ impl Certificate {
         Ok(Certificate {
             server: Arc::new(server),
             validity: chain.iter().map(validity).collect(),
-            chain: chain.iter().map(|it| it.to_vec()).collect(),
+            chain: chain
+                .iter()
+                .map(|certificate| certificate.to_vec())
+                .collect(),
         })
     }
 }
@@ -80,7 +83,11 @@ fn read_key(pem: &str) -> Option<PrivateKeyDer<'static>> {
 
 /// What is wrong with a key, provided that ring rejects it. ring gives no reason.
 fn key_problem(key: &PrivateKeyDer) -> &'static str {
-    let contains = |oid: &[u8]| key.secret_der().windows(oid.len()).any(|it| it == oid);
+    let contains = |oid: &[u8]| {
+        key.secret_der()
+            .windows(oid.len())
+            .any(|window| window == oid)
+    };
     match (key, KEY_PROBLEMS.iter().find(|(oid, _)| contains(oid))) {
         (PrivateKeyDer::Pkcs1(_), _) => UNSUPPORTED_RSA,
         (_, Some((_, problem))) => problem,
@@ -122,7 +129,8 @@ pub(in crate::server) fn read_certificates(
     let mut certificates = Vec::new();
     for (number, certificate) in (1..).zip(CertificateDer::pem_slice_iter(pem.as_bytes())) {
         // Parse it as a trust anchor, which unlike a server's certificate may have version 1.
-        let is_valid = |it: &CertificateDer| RootCertStore::empty().add(it.clone()).is_ok();
+        let is_valid =
+            |certificate: &CertificateDer| RootCertStore::empty().add(certificate.clone()).is_ok();
         certificates.push(
             certificate
                 .ok()
@@ -155,7 +163,9 @@ fn validity(certificate: &CertificateDer) -> Option<RangeInclusive<SystemTime>> 
     let signed = *Vec::<AnyRef>::from_der(certificate).ok()?.first()?;
     let fields: Vec<AnyRef> = signed.decode_as().ok()?;
     // The first three sequences are the signature's algorithm, the issuer and the validity.
-    let mut sequences = fields.into_iter().filter(|it| it.tag() == Tag::Sequence);
+    let mut sequences = fields
+        .into_iter()
+        .filter(|field| field.tag() == Tag::Sequence);
     let dates: Vec<AnyRef> = sequences.nth(2)?.decode_as().ok()?;
     let [first, last] = dates.try_into().ok()?;
     // An unreadable start sets no limit, and must not hide the expiry.
@@ -175,8 +185,10 @@ fn date(field: AnyRef) -> Option<SystemTime> {
         return date(AnyRef::new(field.tag(), &moved).ok()?).and(Some(UNIX_EPOCH));
     }
     let since_epoch = match field.tag() {
-        Tag::UtcTime => field.decode_as().map(|it: UtcTime| it.to_unix_duration()),
-        _ => (field.decode_as()).map(|it: GeneralizedTime| it.to_unix_duration()),
+        Tag::UtcTime => field
+            .decode_as()
+            .map(|time: UtcTime| time.to_unix_duration()),
+        _ => (field.decode_as()).map(|time: GeneralizedTime| time.to_unix_duration()),
     };
     Some(UNIX_EPOCH + since_epoch.ok()?)
 }
@@ -196,7 +208,8 @@ mod tests {
             (Tag::GeneralizedTime, "20600101000000+0100", None),
             (Tag::GeneralizedTime, "", None),
         ] {
-            let expected = seconds.map(|it| UNIX_EPOCH + std::time::Duration::from_secs(it));
+            let expected =
+                seconds.map(|seconds| UNIX_EPOCH + std::time::Duration::from_secs(seconds));
             let field = AnyRef::new(tag, text.as_bytes()).unwrap();
             assert_eq!(date(field), expected, "{text}");
         }

@@ -23,15 +23,19 @@ pub(super) const UNCONDITIONAL: &[Limit] = &[
     Limit {
         situation: "a process runs without a lease, although its keeper is at most suspended",
         seconds: |grace| grace,
-        applies: |w| {
-            let has_keeper = matches!(w.host.keeper, Keeper::Working | Keeper::Suspended);
-            has_keeper && can_kill(w) && !w.has_lease_of_run()
+        applies: |world| {
+            let has_keeper = matches!(world.host.keeper, Keeper::Working | Keeper::Suspended);
+            has_keeper && can_kill(world) && !world.has_lease_of_run()
         },
     },
     Limit {
         situation: "a process of the program's group outlives the keeper",
         seconds: |_| 0,
-        applies: |w| w.host.keeper == Keeper::Dead && can_kill(w) && !w.host.has_worker_left_group,
+        applies: |world| {
+            world.host.keeper == Keeper::Dead
+                && can_kill(world)
+                && !world.host.has_worker_left_group
+        },
     },
 ];
 
@@ -40,114 +44,122 @@ pub(super) const LIMITS: &[Limit] = &[
     Limit {
         situation: "the node is active, although its program has been signalled",
         seconds: |_| 0,
-        applies: |w| w.host.is_signalled() && w.node.is_active(),
+        applies: |world| world.host.is_signalled() && world.node.is_active(),
     },
     Limit {
         situation: "health checks go on without a lease",
         seconds: |_| 0,
-        applies: |w| w.is_checked && !w.has_lease_of_run(),
+        applies: |world| world.is_checked && !world.has_lease_of_run(),
     },
     Limit {
         situation: "the node is active without its program, although the keeper is at most suspended",
         seconds: |_| LEASE + KILL,
-        applies: |w| {
-            w.host.main == Process::Dead && w.node.is_active() && w.host.keeper != Keeper::Hung
+        applies: |world| {
+            world.host.main == Process::Dead
+                && world.node.is_active()
+                && world.host.keeper != Keeper::Hung
         },
     },
     Limit {
         situation: "the node is active without its program, although the keeper works",
         seconds: |_| KILL,
-        applies: |w| w.host.main == Process::Dead && w.node.is_active() && !is_keeper_stuck(w),
+        applies: |world| {
+            world.host.main == Process::Dead && world.node.is_active() && !is_keeper_stuck(world)
+        },
     },
     Limit {
         situation: "a program that has exited is shown as running",
         seconds: |_| LINK_FULL + STOP,
-        applies: |w| w.host.main == Process::Dead && w.node.shows_pid,
+        applies: |world| world.host.main == Process::Dead && world.node.shows_pid,
     },
     Limit {
         situation: "a process that can be killed runs without a lease of its term",
         seconds: |grace| grace + SETTINGS.time_to_kill.as_secs() / 2,
-        applies: |w| can_kill(w) && !w.has_lease_of_run(),
+        applies: |world| can_kill(world) && !world.has_lease_of_run(),
     },
     Limit {
         situation: "a survivor is not reported, although the keeper works",
         // A keeper may be killed just before its own report.
         seconds: |_| 2 * KILL,
-        applies: |w| {
-            let is_reported = w.node.reports_survivor && w.node.is_unfit;
-            w.host.has(Process::Survivor) && !is_reported && !is_keeper_stuck(w)
+        applies: |world| {
+            let is_reported = world.node.reports_survivor && world.node.is_unfit;
+            world.host.has(Process::Survivor) && !is_reported && !is_keeper_stuck(world)
         },
     },
     Limit {
         situation: "a node that reports a survivor shows its program as running",
         seconds: |_| 0,
-        applies: |w| w.node.reports_survivor && w.node.shows_pid,
+        applies: |world| world.node.reports_survivor && world.node.shows_pid,
     },
     Limit {
         situation: "a survivor is reported after its death",
         seconds: |_| KILL,
-        applies: |w| w.node.reports_survivor && !w.host.has(Process::Survivor),
+        applies: |world| world.node.reports_survivor && !world.host.has(Process::Survivor),
     },
     Limit {
         situation: "an unhealthy program runs",
         seconds: |_| STOP,
-        applies: |w| w.is_unhealthy && can_kill(w),
+        applies: |world| world.is_unhealthy && can_kill(world),
     },
     Limit {
         situation: "a transfer waits",
         seconds: |_| STOP,
-        applies: |w| w.node.handing_over && is_unhindered(w),
+        applies: |world| world.node.handing_over && is_unhindered(world),
     },
     Limit {
         situation: "the voters wait",
         seconds: |_| STOP,
-        applies: |w| w.node.voters == Voters::Wait && is_unhindered(w),
+        applies: |world| world.node.voters == Voters::Wait && is_unhindered(world),
     },
     Limit {
         situation: "a restore waits",
         seconds: |_| STOP,
-        applies: |w| w.node.is_restoring && w.node.blocks_restore && is_unhindered(w),
+        applies: |world| {
+            world.node.is_restoring && world.node.blocks_restore && is_unhindered(world)
+        },
     },
     Limit {
         situation: "the node does not exit",
         // The program serves for a second after the signal.
         seconds: |_| 1 + STOP,
-        applies: |w| (w.signals > 0 || w.node.phase != Phase::Running) && is_unhindered(w),
+        applies: |world| {
+            (world.signals > 0 || world.node.phase != Phase::Running) && is_unhindered(world)
+        },
     },
     Limit {
         situation: "the faults and the backoff have ended, but the node has not recovered",
         // After the stop, a second each for the next keeper and for the previous leader's program.
         seconds: |_| STOP + 2,
-        applies: |w| !has_fault(w) && !w.is_backing_off() && !has_recovered(w),
+        applies: |world| !has_fault(world) && !world.is_backing_off() && !has_recovered(world),
     },
 ];
 
-fn is_keeper_stuck(w: &World) -> bool {
-    matches!(w.host.keeper, Keeper::Suspended | Keeper::Hung)
+fn is_keeper_stuck(world: &World) -> bool {
+    matches!(world.host.keeper, Keeper::Suspended | Keeper::Hung)
 }
 
-fn can_kill(w: &World) -> bool {
-    w.host.has(Process::Alive) || w.host.has(Process::Hung)
+fn can_kill(world: &World) -> bool {
+    world.host.has(Process::Alive) || world.host.has(Process::Hung)
 }
 
 /// A survivor is the only reason for a wait without a deadline. It is reported, and its death is noticed, within the limits above.
-fn is_unhindered(w: &World) -> bool {
-    !w.host.has(Process::Survivor) && !w.node.reports_survivor
+fn is_unhindered(world: &World) -> bool {
+    !world.host.has(Process::Survivor) && !world.node.reports_survivor
 }
 
-fn has_fault(w: &World) -> bool {
-    is_keeper_stuck(w)
-        || w.host.has(Process::Survivor)
-        || w.node.leads() && !w.node.has_lease
-        || w.node.is_restoring
-        || w.node.voters != Voters::Stay
+fn has_fault(world: &World) -> bool {
+    is_keeper_stuck(world)
+        || world.host.has(Process::Survivor)
+        || world.node.leads() && !world.node.has_lease
+        || world.node.is_restoring
+        || world.node.voters != Voters::Stay
 }
 
 /// The program runs, or would if the node were elected. No work may be pending, or a program that is restarted for ever would count.
-fn has_recovered(w: &World) -> bool {
-    let is_ready = match w.node.leads() {
-        true => w.node.is_active() && w.host.main != Process::Dead,
-        false => w.host.is_empty() && !w.is_used_up,
+fn has_recovered(world: &World) -> bool {
+    let is_ready = match world.node.leads() {
+        true => world.node.is_active() && world.host.main != Process::Dead,
+        false => world.host.is_empty() && !world.is_used_up,
     };
-    is_ready && !w.node.is_unfit && !WORK.iter().any(|it| (it.is_possible)(w))
+    is_ready && !world.node.is_unfit && !WORK.iter().any(|next| (next.is_possible)(world))
 }

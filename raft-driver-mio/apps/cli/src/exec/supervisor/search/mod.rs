@@ -90,7 +90,7 @@ impl Graph {
         self.complete(&mut layer);
         for _ in 0..faults {
             for (index, world) in std::mem::take(&mut layer) {
-                for fault in FAULTS.iter().filter(|it| (it.is_possible)(&world)) {
+                for fault in FAULTS.iter().filter(|next| (next.is_possible)(&world)) {
                     self.make(fault, index, &world, &mut layer);
                 }
             }
@@ -102,15 +102,18 @@ impl Graph {
     fn complete(&mut self, layer: &mut Vec<(usize, World)>) {
         let mut next = 0;
         while let Some((index, world)) = layer.get(next).cloned() {
-            let is_possible = |it: &&Move| (it.is_possible)(&world);
+            let is_possible = |next: &&Move| (next.is_possible)(&world);
             let mut moves = Vec::from_iter(WORK.iter().filter(is_possible));
             if moves.is_empty() {
                 moves.push(&TICK);
             }
             moves.extend(REPAIRS.iter().filter(is_possible));
-            for it in moves {
-                if let Some(to) = self.make(it, index, &world, layer) {
-                    self.states[index].edges.push(Edge { to, name: it.name });
+            for step in moves {
+                if let Some(to) = self.make(step, index, &world, layer) {
+                    self.states[index].edges.push(Edge {
+                        to,
+                        name: step.name,
+                    });
                 }
             }
             next += 1;
@@ -120,23 +123,23 @@ impl Graph {
     /// Returns the state after the move, or `None` if the path ends there.
     fn make(
         &mut self,
-        it: &Move,
+        step: &Move,
         from: usize,
         world: &World,
         layer: &mut Vec<(usize, World)>,
     ) -> Option<usize> {
         let mut world = world.clone();
-        (it.make)(&mut world);
+        (step.make)(&mut world);
         self.moves += 1;
         if let Some(invariant) = world.violation {
             if !self.failures.contains_key(invariant) {
                 let path = self.path_to(from);
-                let text = format!("violated: {invariant}{path}\n    {}", it.name);
+                let text = format!("violated: {invariant}{path}\n    {}", step.name);
                 self.failures.insert(invariant, text);
             }
             return None;
         }
-        (!world.has_exited).then(|| self.add(world, Some((from, it.name)), layer))
+        (!world.has_exited).then(|| self.add(world, Some((from, step.name)), layer))
     }
 
     fn add(
@@ -230,7 +233,7 @@ impl Hasher for Fingerprint {
     }
 
     fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|it| self.write_u8(*it));
+        bytes.iter().for_each(|byte| self.write_u8(*byte));
     }
 
     fn finish(&self) -> u64 {

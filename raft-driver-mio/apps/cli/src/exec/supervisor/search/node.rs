@@ -99,11 +99,13 @@ impl Node {
     }
 
     pub(super) fn elect(&mut self, has_lease: bool) {
-        self.change(|it| (it.role, it.has_lease, it.is_reading) = (Role::Elected, has_lease, true));
+        self.change(|node| {
+            (node.role, node.has_lease, node.is_reading) = (Role::Elected, has_lease, true)
+        });
     }
 
     pub(super) fn depose(&mut self) {
-        self.change(|it| (it.role, it.voters) = (Role::Follower, Voters::Stay));
+        self.change(|node| (node.role, node.voters) = (Role::Follower, Voters::Stay));
         (self.has_lease, self.handing_over, self.is_reading) = (false, false, false);
     }
 
@@ -136,7 +138,7 @@ impl Node {
             self.role = Role::Leader;
         }
         if self.phase == Phase::WillShutDown {
-            self.change(|it| it.phase = Phase::MustStop);
+            self.change(|node| node.phase = Phase::MustStop);
         }
     }
 }

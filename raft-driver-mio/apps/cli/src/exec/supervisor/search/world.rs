@@ -193,7 +193,7 @@ impl World {
             Action::Finish(status) => {
                 self.require(is_empty, "the node exits only when all processes are dead");
                 let has_error = node.phase == Phase::Failed;
-                let is_documented = status.is_some_and(|it| self.is_documented(it));
+                let is_documented = status.is_some_and(|status| self.is_documented(status));
                 (
                     has_error || is_documented,
                     "the exit status is the documented one",
@@ -328,7 +328,10 @@ impl World {
         match life {
             Life::Stopping { deadline, .. } => self.seconds_until(*deadline).hash(hasher),
             Life::Orphaned { ending, .. } | Life::Survived(ending) => {
-                ending.as_ref().map(|it| (it.cause, &it.end)).hash(hasher);
+                ending
+                    .as_ref()
+                    .map(|ending| (ending.cause, &ending.end))
+                    .hash(hasher);
             }
             Life::Idle | Life::Running(_) | Life::Overdue { .. } => {}
         }

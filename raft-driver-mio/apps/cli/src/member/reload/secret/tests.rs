@@ -70,7 +70,8 @@ struct Editor {
 impl Editor {
     fn edit(&mut self, edit: Edit, number: usize, text: &str) -> std::io::Result<()> {
         self.writer = None;
-        let [new, link] = ["file", "link"].map(|it| self.dir.path().join(format!("{it}{number}")));
+        let [new, link] =
+            ["file", "link"].map(|name| self.dir.path().join(format!("{name}{number}")));
         match edit {
             Edit::InPlace => fs::write(&self.path, text),
             Edit::Rename => fs::write(&new, text).and_then(|()| fs::rename(new, &self.path)),
