@@ -193,11 +193,11 @@ fn a_leader_without_a_majority_says_that_it_steps_down() {
     cluster.kill(3 - leader);
     // If it was replaced just before the kill, it follows a dead node instead.
     cluster.wait_for(|cluster| {
-        (cluster
+        cluster
             .views
             .get(&leader)
-            .is_none_or(|view| view.1 != leader))
-        .then_some(())
+            .is_none_or(|view| view.1 != leader)
+            .then_some(())
     });
 }
 

@@ -125,7 +125,8 @@ impl Shared {
         if let Some((_, end)) = view.lease.filter(|_| view.lease != current.lease)
             && current.lease_at(Instant::now().since_start()).is_none()
         {
-            (self.doubted_until).store(end.as_nanos() as u64, Ordering::SeqCst);
+            self.doubted_until
+                .store(end.as_nanos() as u64, Ordering::SeqCst);
         }
         let before = std::mem::replace(&mut *current, view);
         drop(current);

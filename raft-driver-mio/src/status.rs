@@ -212,7 +212,9 @@ impl Status {
     /// Whether this node's own state is reported as differing.
     #[cfg(feature = "replication")]
     pub fn differs(&self) -> bool {
-        (self.log.as_ref()).is_some_and(|log| log.differing.contains(&self.node_id))
+        self.log
+            .as_ref()
+            .is_some_and(|log| log.differing.contains(&self.node_id))
     }
 
     /// Whether the node runs and knows a leader, and its log, if it has one, [is ready](LogStatus::is_ready). `/readyz` reports this.

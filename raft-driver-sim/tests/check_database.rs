@@ -115,7 +115,9 @@ impl Database for Stock {
             Some(Mistake::ReplacesAllProgress) => progress.clear(),
             _ => {}
         }
-        (self.deletions.drain(..)).for_each(|row| _ = rows.remove(&row));
+        self.deletions
+            .drain(..)
+            .for_each(|row| _ = rows.remove(&row));
         rows.append(&mut self.writes);
         for (mut key, record) in changes.clone() {
             if self.makes(Mistake::TruncatesProgressKeys) {

@@ -95,7 +95,10 @@ fn corrupt(cluster: &mut Cluster, choice: u8, offset: usize, bytes: &[u8]) {
     {
         let mut content = packet.to_bytes();
         let offset = offset % content.len();
-        (content[offset..].iter_mut().zip(bytes)).for_each(|(old, new)| *old = *new);
+        content[offset..]
+            .iter_mut()
+            .zip(bytes)
+            .for_each(|(old, new)| *old = *new);
         if let Some(corrupted) = Packet::from_bytes(content) {
             *packet = corrupted;
         }

@@ -89,8 +89,9 @@ impl Keyring {
         self.iter().map(|key| {
             let (nonce, mut bytes) = (XNonce::from(FINGERPRINT_NONCE), [0; 4]);
             // This fails only for a message of many gigabytes.
-            let _ =
-                (key.cipher).encrypt_inout_detached(&nonce, &[], InOutBuf::from(&mut bytes[..]));
+            let _ = key
+                .cipher
+                .encrypt_inout_detached(&nonce, &[], InOutBuf::from(&mut bytes[..]));
             u32::from_be_bytes(bytes)
         })
     }

@@ -27,7 +27,9 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
     // Even an idle peer sends a datagram at least every three election timeouts.
     let is_heard = |id| {
         let within = config.election_timeout() * 4;
-        (network.endpoint.peers())
+        network
+            .endpoint
+            .peers()
             .any(|peer| peer.id == id && peer.is_heard_within(within, now.since_start()))
     };
     let (socket, tcp) = (&network.socket, network.socket.tcp.as_ref());
@@ -84,7 +86,10 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
 fn of_peers(member: &Member, network: &Network, now: Instant) -> Vec<PeerStatus> {
     // The entries are large, so growing the list step by step would cost as much as filling it.
     let mut peers = Vec::with_capacity(network.endpoint.peers().count());
-    let current = (network.endpoint.peers()).filter(|peer| !member.is_former_member(peer.id));
+    let current = network
+        .endpoint
+        .peers()
+        .filter(|peer| !member.is_former_member(peer.id));
     peers.extend(current.map(|peer| of_peer(member, peer, now)));
     peers
 }

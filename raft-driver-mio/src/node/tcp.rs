@@ -148,7 +148,8 @@ impl Tcp {
         let free = self.streams.iter().position(Option::is_none);
         let slot = free.unwrap_or(self.streams.len());
         let interest = Interest::READABLE | Interest::WRITABLE;
-        (self.registry).register(&mut socket, Token(LISTENER.0 + 1 + slot), interest)?;
+        self.registry
+            .register(&mut socket, Token(LISTENER.0 + 1 + slot), interest)?;
         let stream = Some(Stream {
             id,
             socket,
@@ -282,7 +283,8 @@ impl Tcp {
     /// Closes all connections, for a node that is isolated.
     pub(super) fn close_all(&mut self) {
         self.unread = None;
-        (self.failed).extend(self.streams.drain(..).flatten().map(|stream| stream.id));
+        self.failed
+            .extend(self.streams.drain(..).flatten().map(|stream| stream.id));
     }
 }
 

@@ -97,7 +97,10 @@ impl<S: StateMachine> Calls<S> {
         }
         self.has_deadline
             .store(state.caller.deadline().is_some(), Ordering::Relaxed);
-        (self.requests.calls.waiting).store(state.waiting.len(), Ordering::Relaxed);
+        self.requests
+            .calls
+            .waiting
+            .store(state.waiting.len(), Ordering::Relaxed);
         drop(state);
         if has_sent {
             self.requests.schedule(turn);
@@ -145,7 +148,10 @@ impl<S: StateMachine> Calls<S> {
         call: &Call<S>,
     ) -> Option<OneshotSender<CommandResult<S>>> {
         let sender = state.waiting.remove(&call.ticket)?;
-        (self.requests.calls.abandoned).fetch_add(1, Ordering::Relaxed);
+        self.requests
+            .calls
+            .abandoned
+            .fetch_add(1, Ordering::Relaxed);
         Some(sender)
     }
 

@@ -57,7 +57,10 @@ pub fn sample(seed: u64, actions: u64) -> Result<Vec<String>, Violation> {
     if let Some(checker) = world.conformance() {
         checker.start_sample(Random::new(seed, Stream::Walk { stint: 0 }));
     }
-    while (world.conformance()).is_some_and(|conformance| conformance.counts().actions < actions) {
+    while world
+        .conformance()
+        .is_some_and(|conformance| conformance.counts().actions < actions)
+    {
         operate(&mut world, &mut random)?;
     }
     let lines = world

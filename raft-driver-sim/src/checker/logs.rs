@@ -144,7 +144,7 @@ pub(super) fn leader_completeness(checker: &mut Checker, time: Time, index: usiz
     };
     let earlier = |(_, (_, term)): &(usize, &(Entry, Term))| *term < state.current_term();
     // By log matching, the log holds all entries before this one, too.
-    let Some((offset, (entry, _))) = (checker.logs.committed.iter().enumerate()).rfind(earlier)
+    let Some((offset, (entry, _))) = checker.logs.committed.iter().enumerate().rfind(earlier)
     else {
         return;
     };

@@ -54,7 +54,9 @@ impl Hosts<'_> {
 
     /// Why a member cannot know whether it is ready.
     pub(super) fn doubt_of_readiness(&self, member: &Member) -> Option<Exemption> {
-        (self.health.has_just_resumed(self.now(), member)).then_some(Exemption::Suspension)
+        self.health
+            .has_just_resumed(self.now(), member)
+            .then_some(Exemption::Suspension)
     }
 
     pub(super) fn check_health(&mut self, node: NodeId, member: &Member) {

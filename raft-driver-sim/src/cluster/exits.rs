@@ -135,7 +135,9 @@ impl Hosts<'_> {
             _ if (is_unusable || is_retired) && host.placement != Placement::Configured => {
                 Some(Exemption::StrayRefused)
             }
-            _ => (host.expected_error.as_ref())
+            _ => host
+                .expected_error
+                .as_ref()
                 .filter(|expected| text.contains(*expected))
                 .map(|_| Exemption::ExpectedExit),
         }

@@ -99,7 +99,8 @@ impl Hosts<'_> {
 
     pub(super) fn restart_proxy(&mut self, node: NodeId, how: Restart, time: Duration) {
         let until = self.now() + time;
-        (self.transport).restart_proxy(&mut self.wires, node.0 as usize, how, until);
+        self.transport
+            .restart_proxy(&mut self.wires, node.0 as usize, how, until);
     }
 
     /// Drops all handshakes to and from a node.

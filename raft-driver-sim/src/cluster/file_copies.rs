@@ -66,7 +66,10 @@ impl Hosts<'_> {
             wait.heard.clear();
         }
         if !self.disk(node).was_copied()
-            && (member.stats().conditions).contains(&Condition::DirectoryCopied)
+            && member
+                .stats()
+                .conditions
+                .contains(&Condition::DirectoryCopied)
         {
             let text = format!("node {node} takes its own files for copies");
             self.fail(Promise::Durable, text);

@@ -372,7 +372,9 @@ impl<'a> Hosts<'a> {
                     self.check_health(node, process.member());
                     self.refresh_transfer(node, process.member());
                     let host = &mut self.hosts[index];
-                    let wait = (host.supervisor.as_ref())
+                    let wait = host
+                        .supervisor
+                        .as_ref()
                         .map_or(wait, |supervisor| supervisor.wait(now).min(wait));
                     host.wake = host
                         .clock

@@ -64,7 +64,8 @@ impl Instance {
 impl Supervisor {
     /// How long it may sleep.
     pub(super) fn wait(&self, now: Duration) -> Duration {
-        (self.instance.as_ref())
+        self.instance
+            .as_ref()
             .map_or(Duration::MAX, |instance| instance.end().saturating_sub(now))
     }
 
@@ -147,7 +148,9 @@ impl Hosts<'_> {
 
     /// Whether the current process of a node was told to stop.
     pub(super) fn is_terminating(&self, node: NodeId) -> bool {
-        (self.host(node).supervisor.as_ref())
+        self.host(node)
+            .supervisor
+            .as_ref()
             .is_some_and(|supervisor| supervisor.stage != Stage::Running)
     }
 

@@ -140,8 +140,9 @@ impl Guards<'_> {
         guard("entries_are_from_term", are_from_term)?;
         guard("has_written_entries", self.has_written(entry))?;
         guard("commit_is_applied", self.is_applied(base))?;
-        let mut unsynced =
-            (logs.changes(entry)).take_while(|config| !self.prefix(config.prerequisite, durable));
+        let mut unsynced = logs
+            .changes(entry)
+            .take_while(|config| !self.prefix(config.prerequisite, durable));
         let is_early = unsynced.any(|config| logs.winner(config.entry.term) == Some(self.id));
         guard("prerequisites_are_durable", !is_early)
     }

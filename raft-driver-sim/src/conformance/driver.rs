@@ -91,7 +91,12 @@ impl Conformance {
                 outputs: &step.outputs,
                 state: &step.state,
             })?;
-            if (self.driver(id).deferred.front()).is_some_and(|next| persists(&next.outputs)) {
+            if self
+                .driver(id)
+                .deferred
+                .front()
+                .is_some_and(|next| persists(&next.outputs))
+            {
                 break;
             }
         }

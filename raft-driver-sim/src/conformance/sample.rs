@@ -67,7 +67,7 @@ impl Sample {
             "lost": spec.lost,
         }));
         let kind = discriminant(action);
-        (self.latest).retain(|entry| discriminant(&entry.1) != kind);
+        self.latest.retain(|entry| discriminant(&entry.1) != kind);
         self.latest.push((id, *action));
     }
 
@@ -84,7 +84,8 @@ impl Sample {
             let seen = seen.and_modify(|count| *count += 1).or_insert(1_u64);
             // Every rare verdict is recorded, and ever fewer of a frequent one.
             if self.random.below(*seen) < RECORDED_VERDICTS {
-                (self.lines).push(json!({ "node": id, "action": action, "refused": refused }));
+                self.lines
+                    .push(json!({ "node": id, "action": action, "refused": refused }));
             }
         }
     }

@@ -122,7 +122,9 @@ impl Local {
         if bounds.facts {
             facts::check(input, before, &actions, after)?;
         }
-        (execution.disk).record(|| Record::stepped(Some(event), &actions, after));
+        execution
+            .disk
+            .record(|| Record::stepped(Some(event), &actions, after));
         let fired = matches!(input, Input::TimerFired { timer } if *timer == Timer::Election);
         if fired && before.in_part_one() {
             execution.after.promises.clear();

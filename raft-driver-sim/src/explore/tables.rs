@@ -144,7 +144,9 @@ impl Tables {
     pub(super) fn is_false(&self, input: u32, state: &Global) -> bool {
         let nodes = state.locals[..self.bounds.nodes].iter();
         let keys = nodes.map(|local| self.key(*local));
-        (self.inputs.get(input as usize)).is_some_and(|input| !facts::is_true(*input, keys))
+        self.inputs
+            .get(input as usize)
+            .is_some_and(|input| !facts::is_true(*input, keys))
     }
 
     /// The messages that have no effect, as far as known.

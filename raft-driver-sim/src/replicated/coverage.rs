@@ -109,7 +109,10 @@ impl Coverage {
                 .max_by_key(|candidate| candidate.1.len())
                 .unwrap_or_default();
             self.field = field.map(str::to_owned);
-            self.variants = (names.into_iter().map(|name| (name, Counts::default()))).collect();
+            self.variants = names
+                .into_iter()
+                .map(|name| (name, Counts::default()))
+                .collect();
         }
         let name = variant_in(&shape, self.field.as_deref());
         let name = name.filter(|name| self.variants.contains_key(*name));
@@ -128,7 +131,11 @@ impl Coverage {
 impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let title = "variant";
-        let width = (self.variants.keys().map(String::len)).fold(title.len(), usize::max);
+        let width = self
+            .variants
+            .keys()
+            .map(String::len)
+            .fold(title.len(), usize::max);
         write!(f, "{title:width$}      ran  changed the state")?;
         for (name, Counts { runs, changes }) in &self.variants {
             write!(f, "\n{name:width$} {runs:8} {changes:18}")?;

@@ -148,9 +148,15 @@ impl<'a, S: Storage, P: Default> Pair<'a, S, P> {
             Step::FireAlarms(at) => return self.fire_alarms(*at),
         }
         if self.is_active {
-            (self.states.iter()).try_for_each(|state| self.check.invariants_hold(state))?;
+            self.states
+                .iter()
+                .try_for_each(|state| self.check.invariants_hold(state))?;
         }
-        let hash = |state| (self.check.fingerprint(state)).map_err(stop("hash its state"));
+        let hash = |state| {
+            self.check
+                .fingerprint(state)
+                .map_err(stop("hash its state"))
+        };
         let fingerprint = hash(&self.states[0])?;
         if fingerprint != hash(&self.states[1])? || results.first() != results.last() {
             return Err(self.divergence(&results));
@@ -171,7 +177,10 @@ impl<'a, S: Storage, P: Default> Pair<'a, S, P> {
             let alarm = attempt(|| Ok(state.alarm())).map_err(stop("set its alarm"))?;
             let alarm =
                 alarm.filter(|(due, command)| *due < NEVER && S::needs(command) <= at.version);
-            let hash = (self.check.fingerprint(state)).map_err(stop("hash its state"))?;
+            let hash = self
+                .check
+                .fingerprint(state)
+                .map_err(stop("hash its state"))?;
             let (Some((due, command)), Some(hash)) = (alarm, hash) else {
                 break;
             };
@@ -244,7 +253,8 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
     ) -> Result<(), Failed<S::Command>> {
         let mut pair = Pair::open(self, image).map_err(|finding| (Vec::new(), finding))?;
         steps.iter().enumerate().try_for_each(|(last, step)| {
-            (pair.take(step, coverage)).map_err(|finding| (steps[..=last].to_vec(), finding))
+            pair.take(step, coverage)
+                .map_err(|finding| (steps[..=last].to_vec(), finding))
         })
     }
 
@@ -356,7 +366,8 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
         steps: Vec<Step<S::Command>>,
         coverage: &mut Coverage,
     ) -> Result<(), String> {
-        (self.replay(None, &steps, coverage)).map_err(|failed| self.explain(None, failed))
+        self.replay(None, &steps, coverage)
+            .map_err(|failed| self.explain(None, failed))
     }
 }
 
@@ -367,7 +378,8 @@ impl<S: Storage, P: Default> Judge<S::Command> for (&Check<'_, S, P>, Coverage) 
 
     fn sequences(&mut self, seed: u64) -> Result<(), String> {
         let ((check, coverage), mut random) = (self, Random::new(seed, Stream::Script));
-        (LENGTHS.into_iter())
+        LENGTHS
+            .into_iter()
             .try_for_each(|length| check.generate(length, &mut random, coverage))
             .map_err(|failed| check.explain(None, failed))
     }

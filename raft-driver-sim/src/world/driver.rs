@@ -101,7 +101,7 @@ fn carry_out_pending(world: &mut World<impl Observer>, index: usize) {
 
 fn carry_out(world: &mut World<impl Observer>, index: usize, action: Action, local: LocalTime) {
     world.observe(index, Observation::Action(&action));
-    (world.checker).conform(world.now, index, |conformance, id| {
+    world.checker.conform(world.now, index, |conformance, id| {
         conformance.executed(id, &action)
     });
     match action {
@@ -119,7 +119,9 @@ fn carry_out(world: &mut World<impl Observer>, index: usize, action: Action, loc
                 };
                 world.queue.push(world.now + takes, due);
             } else {
-                (world.checker).conform(world.now, index, Conformance::persisted);
+                world
+                    .checker
+                    .conform(world.now, index, Conformance::persisted);
             }
         }
         Action::Send { to, message } => send(world, index, to, message),

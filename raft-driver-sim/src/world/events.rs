@@ -48,7 +48,9 @@ pub(super) fn handle(world: &mut World<impl Observer>, due: Due) {
             if world.machines[node].starts == starts && world.machines[node].process.is_some() {
                 world.machines[node].disk.synced();
                 world.observe(node, Observation::Synced);
-                (world.checker).conform(world.now, node, Conformance::persisted);
+                world
+                    .checker
+                    .conform(world.now, node, Conformance::persisted);
                 driver::serve(world, node);
             }
         }

@@ -85,7 +85,7 @@ pub(super) fn write_log(
 ) {
     let action = raft_core::Action::Log(LogAction::Append(*append));
     world.observe(index, Observation::Action(&action));
-    (world.checker).conform(world.now, index, |conformance, id| {
+    world.checker.conform(world.now, index, |conformance, id| {
         conformance.executed(id, &action)
     });
     let Some(log) = &mut world.machines[index].log else {
@@ -141,7 +141,7 @@ pub(super) fn log_synced(world: &mut World<impl Observer>, index: usize) {
     if let (Some(log), Some(process)) = (&mut machine.log, &mut machine.process) {
         log.synced();
         process.node.synced();
-        (world.checker).conform(world.now, index, Conformance::synced);
+        world.checker.conform(world.now, index, Conformance::synced);
     }
 }
 

@@ -171,7 +171,11 @@ fn reads_are_returned_once_and_in_order() {
     assert!(member.next_read().is_none());
     cluster.run_for(T).unwrap();
     let member = cluster.member_mut(node).unwrap();
-    let mut next = || (member.next_read()).map(|(token, state)| (token, state.unwrap().count()));
+    let mut next = || {
+        member
+            .next_read()
+            .map(|(token, state)| (token, state.unwrap().count()))
+    };
     assert_eq!(
         [next(), next(), next()],
         [Some((tokens[0], 1)), Some((tokens[1], 1)), None]

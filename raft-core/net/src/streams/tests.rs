@@ -312,7 +312,9 @@ fn a_connection_whose_handshake_the_server_has_not_finished_is_soon_closed() {
         world.deliver(&datagram);
     }
     for datagram in datagrams(&mut world.server, world.now) {
-        (world.client).receive(world.now, &datagram, Vec::new, &mut Vec::new());
+        world
+            .client
+            .receive(world.now, &datagram, Vec::new, &mut Vec::new());
     }
     assert!(world.client.outbox(SERVER).is_some());
     world.lose_everything(Duration::from_secs(2));

@@ -191,7 +191,9 @@ impl Tcp {
                 Err(reason) => (reason, datagrams.transport.sender()),
             },
         };
-        (datagrams.drops).warn(now, reason.name(), sender, Some(source), None);
+        datagrams
+            .drops
+            .warn(now, reason.name(), sender, Some(source), None);
         self.close(id);
         None
     }
@@ -261,7 +263,12 @@ impl Tcp {
             .peers
             .iter()
             .map(|peer| (peer.id, peer.configured()));
-        if (self.routes.iter().map(|route| (route.peer, route.address))).eq(current) {
+        if self
+            .routes
+            .iter()
+            .map(|route| (route.peer, route.address))
+            .eq(current)
+        {
             return;
         }
         let mut before = take(&mut self.routes);

@@ -159,5 +159,7 @@ fn read_referral(bytes: &[u8]) -> Option<Content> {
     let (id, address) = bytes.split_first_chunk()?;
     let address = str::from_utf8(address).ok()?.parse().ok()?;
     let id = NodeId(u64::from_le_bytes(*id));
-    (PeerAddress::Address(address).is_one_host()).then_some(Content::Referral(id, address))
+    PeerAddress::Address(address)
+        .is_one_host()
+        .then_some(Content::Referral(id, address))
 }

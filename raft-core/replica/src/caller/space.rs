@@ -29,7 +29,9 @@ impl<S: StateMachine> Caller<S> {
     /// exit.
     pub(crate) fn refuse_last_writes(&mut self, now: Duration) {
         self.disk_is_full(now);
-        let dropped = (self.session).drop_growing_commands_from(self.first_last_write);
+        let dropped = self
+            .session
+            .drop_growing_commands_from(self.first_last_write);
         self.displaced.extend(dropped);
         self.send_again();
     }

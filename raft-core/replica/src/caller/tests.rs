@@ -102,8 +102,9 @@ impl Cluster {
             version: 1,
         };
         let index = LogIndex(self.replica.applied().index.0 + 1);
-        let outcomes =
-            (self.replica).apply(LogPosition { term, index }, &stamp.entry(&request.bytes));
+        let outcomes = self
+            .replica
+            .apply(LogPosition { term, index }, &stamp.entry(&request.bytes));
         self.caller.receive(&outcomes.unwrap());
         self.wait(Duration::ZERO);
     }

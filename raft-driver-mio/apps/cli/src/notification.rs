@@ -140,8 +140,10 @@ impl Notification {
             };
             (format!("RAFT_{}", name.to_uppercase()), value)
         };
-        let password_file =
-            (self.password_file.clone()).map(|path| ("RAFT_KV_PASSWORD_FILE".to_owned(), path));
+        let password_file = self
+            .password_file
+            .clone()
+            .map(|path| ("RAFT_KV_PASSWORD_FILE".to_owned(), path));
         fields.map(variable).chain(password_file).collect()
     }
 

@@ -90,7 +90,10 @@ impl<P: Procedure> Db<P> {
                 membership: LazyCell::new(membership),
             };
             proposer.choose_rules(&mut command);
-            let verdict = (self.0.culprits.check(&command.work))
+            let verdict = self
+                .0
+                .culprits
+                .check(&command.work)
                 .map_err(Objection::Final)
                 .and_then(|()| proposer.check(&command, creates_rtree));
             // The facts can be stale, so only an ordinary write goes ahead without a read, and none is refused without one.
@@ -123,7 +126,9 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
         test: impl Fn(&Announcement) -> bool,
     ) -> impl Iterator<Item = (&NodeId, &Announcement)> {
         let is_peer = |id: &NodeId| *id != self.id && self.membership.members.contains(id);
-        (self.facts.engines.iter())
+        self.facts
+            .engines
+            .iter()
             .filter(move |(id, announcement)| test(announcement) && is_peer(id))
     }
 

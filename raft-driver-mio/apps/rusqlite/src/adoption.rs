@@ -128,7 +128,10 @@ fn unpack_member_backup(file: &Path, copy: &Path) -> Result<bool, Error> {
         return Ok(false);
     };
     let mut magic = Vec::new();
-    (state.by_ref().take(SQLITE_MAGIC.len() as u64)).read_to_end(&mut magic)?;
+    state
+        .by_ref()
+        .take(SQLITE_MAGIC.len() as u64)
+        .read_to_end(&mut magic)?;
     if magic != SQLITE_MAGIC {
         return refuse(
             "this is a backup of another state machine than SQLite: restore it with the program that wrote it",

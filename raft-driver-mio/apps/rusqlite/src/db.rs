@@ -105,7 +105,8 @@ impl<P: Procedure> Db<P> {
                 .map_err(|error| Error::Start(error.into()))?,
         };
         let db = Db(Arc::new(shared), None);
-        (db.0.readers).report_to(Box::new(db.member().condition_setter()));
+        db.0.readers
+            .report_to(Box::new(db.member().condition_setter()));
         engine::announce_and_watch(&db)?;
         Ok(db)
     }
@@ -236,7 +237,10 @@ impl<P: Procedure> Db<P> {
     }
 
     fn check_data(&self) -> Result<(), Refusal> {
-        (self.member().has_state().then_some(())).ok_or(Refusal::NoData)
+        self.member()
+            .has_state()
+            .then_some(())
+            .ok_or(Refusal::NoData)
     }
 
     pub(crate) async fn read_on_thread<T: Send + 'static>(

@@ -180,7 +180,10 @@ fn watch<P: Procedure>(shared: &Weak<Shared<P>>) -> Option<()> {
             return None;
         }
         // This member's own announcement may be from before its restart.
-        let peers = (status.log.iter().flat_map(|log| &log.members))
+        let peers = status
+            .log
+            .iter()
+            .flat_map(|log| &log.members)
             .filter(|status| status.id != member.id());
         let mut others = peers.filter_map(|status| facts.engines.get(&status.id));
         let differ = !status.conditions.contains(&Condition::Removed)

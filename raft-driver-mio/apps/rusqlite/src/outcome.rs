@@ -63,5 +63,8 @@ impl Outcome {
 }
 
 fn convert<T>(sql: &str, values: &[Value], map: impl FnOnce(&Row) -> Result<T>) -> Result<T> {
-    with_empty_database(|db| (db.prepare_cached(sql)?).query_row(params_from_iter(values), map))
+    with_empty_database(|db| {
+        db.prepare_cached(sql)?
+            .query_row(params_from_iter(values), map)
+    })
 }

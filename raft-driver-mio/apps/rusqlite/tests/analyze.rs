@@ -20,10 +20,10 @@ fn schema() -> String {
 
 fn plan(member: &mut Member) -> String {
     member.commit();
-    (member
+    member
         .db
-        .read(|connection| connection.query_row(PLAN, [], show)))
-    .unwrap()
+        .read(|connection| connection.query_row(PLAN, [], show))
+        .unwrap()
 }
 
 #[test]

@@ -68,7 +68,10 @@ pub(crate) fn assert_equal<P: Procedure>(db: &Db<P>) {
     until(|| {
         db.member().compare().is_ok_and(|comparison| {
             assert_eq!(comparison.differing(), []);
-            (comparison.members.iter()).all(|member| member.result == Compared::Equal)
+            comparison
+                .members
+                .iter()
+                .all(|member| member.result == Compared::Equal)
         })
     });
 }

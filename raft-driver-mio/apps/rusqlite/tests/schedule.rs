@@ -152,7 +152,9 @@ fn beside(threads: &[(u64, u64)], mebibytes_a_second: u64, is_cancelled: bool) -
         for thread in waiting {
             reads[thread] = (now, now + reads[thread].2, reads[thread].2);
         }
-        (outcome.warnings).extend(schedule.warning(time(now), &with_wal(wal)));
+        outcome
+            .warnings
+            .extend(schedule.warning(time(now), &with_wal(wal)));
     }
     outcome
 }

@@ -114,8 +114,9 @@ fn no_batch_takes_the_space_that_the_checkpoint_needs_after_a_long_read_in_ci() 
     (0..12).for_each(|_| write(&mut db, &insert()));
     let mut updates = 0;
     let mut fits = |sql: &str| {
-        let result =
-            (db.apply(statements(&[sql]), &at(2))).and_then(|_| db.commit(&BTreeMap::new()));
+        let result = db
+            .apply(statements(&[sql]), &at(2))
+            .and_then(|_| db.commit(&BTreeMap::new()));
         db.rollback().unwrap();
         result.is_ok()
     };

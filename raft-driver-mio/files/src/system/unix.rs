@@ -86,7 +86,9 @@ pub(crate) fn birth_time(path: &Path) -> Option<Duration> {
         .metadata()
         .and_then(|metadata| metadata.created())
         .ok()?;
-    (time.duration_since(UNIX_EPOCH).ok()).filter(|time| !time.is_zero())
+    time.duration_since(UNIX_EPOCH)
+        .ok()
+        .filter(|time| !time.is_zero())
 }
 
 pub(crate) fn free_space(path: &Path) -> io::Result<u64> {

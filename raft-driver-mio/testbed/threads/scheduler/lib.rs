@@ -61,7 +61,10 @@ pub fn sleep(file: OwnedFd, timeout: Option<Duration>) {
         shuttle::current::me(),
         timeout.map(|timeout| now() + timeout),
     );
-    with_run(|run| (run.sleepers).insert(me, (file, until.unwrap_or(Duration::MAX))));
+    with_run(|run| {
+        run.sleepers
+            .insert(me, (file, until.unwrap_or(Duration::MAX)))
+    });
     shuttle::thread::yield_now();
     with_run(|run| run.sleepers.remove(&me));
     assert!(idle_time() < MAX_IDLE_TIME, "a thread waits forever");

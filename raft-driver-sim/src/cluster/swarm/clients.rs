@@ -122,7 +122,9 @@ impl Clients {
         node: NodeId,
     ) -> Option<u64> {
         let pending = Vec::from_iter(self.client(cluster, node).commands.values().copied());
-        (pending.into_iter()).find(|id| self.commands[*id as usize].ran_as.is_none())
+        pending
+            .into_iter()
+            .find(|id| self.commands[*id as usize].ran_as.is_none())
     }
 
     pub(super) fn write(

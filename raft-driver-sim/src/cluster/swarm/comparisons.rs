@@ -171,7 +171,8 @@ impl Run<'_> {
             };
             let server = comparison.differing().into_iter().find(serves);
             let wrong = server.or(log.differing.contains(&leader).then_some(leader));
-            (wrong.filter(|_| has_majority))
+            wrong
+                .filter(|_| has_majority)
                 .map(|id| format!("node {id} leads or serves after {comparison:?}"))
         })
     }

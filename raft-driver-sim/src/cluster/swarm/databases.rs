@@ -173,7 +173,10 @@ impl Run<'_> {
             let is_waiting = member.is_some_and(|running| running.member().identity().is_none());
             let is_former = self.plan.has_database(node) && self.victims.contains(&node);
             let is_in_the_way = is_former && is_large && is_waiting;
-            if (self.cluster).exempts(Exemption::DeletesFormerDatabase, is_in_the_way) {
+            if self
+                .cluster
+                .exempts(Exemption::DeletesFormerDatabase, is_in_the_way)
+            {
                 self.cluster.crash(node, Crash::Kill);
                 self.put_database(node, Stored::deleted());
             }

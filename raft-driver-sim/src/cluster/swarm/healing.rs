@@ -177,7 +177,10 @@ impl Run<'_> {
             // A corrupt directory never bootstraps, so in a cluster that has never run the operator empties it.
             let is_corrupt =
                 self.cluster.leaders().is_empty() && self.cluster.disk(node).is_damaged();
-            if (self.cluster).exempts(Exemption::EmptiesBeforeBootstrap, is_corrupt) {
+            if self
+                .cluster
+                .exempts(Exemption::EmptiesBeforeBootstrap, is_corrupt)
+            {
                 self.wipe(node);
             }
         }
@@ -266,7 +269,10 @@ impl Run<'_> {
             let waits =
                 self.cluster.view(node).is_some() && self.log_status(node).members.is_empty();
             let has_files = !self.cluster.disk(node).files("snapshots/").is_empty();
-            if (self.cluster).exempts(Exemption::DeletesAside, had_no_id && waits && has_files) {
+            if self
+                .cluster
+                .exempts(Exemption::DeletesAside, had_no_id && waits && has_files)
+            {
                 self.wipe(node);
             }
         }

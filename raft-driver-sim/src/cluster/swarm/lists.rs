@@ -41,7 +41,9 @@ impl Run<'_> {
     pub(super) fn shorten_lists(&mut self, owners: u64) -> Result<(), Failure> {
         let voters = &self.operator.voters;
         let listed: BTreeSet<_> = match self.plan.scales {
-            true => (self.node_ids().take(self.plan.initial_members))
+            true => self
+                .node_ids()
+                .take(self.plan.initial_members)
                 .chain(voters.iter().copied().filter(|id| !self.is_extra(*id)))
                 .collect(),
             false => voters.iter().copied().take(voters.len() / 2 + 1).collect(),
@@ -105,7 +107,10 @@ impl Run<'_> {
 
     /// A leader's status names every permanent voter that has lost its vote. `raft members` calls the cluster healthy otherwise.
     pub(super) fn check_missing_voters(&self) -> Result<(), Failure> {
-        let leader = (self.cluster.leader()).filter(|_| self.operator.change.is_none());
+        let leader = self
+            .cluster
+            .leader()
+            .filter(|_| self.operator.change.is_none());
         let Some((leader, log)) = leader.and_then(|id| Some((id, self.status(id)?))) else {
             return Ok(());
         };

@@ -151,9 +151,12 @@ impl Run<'_> {
                     .clients
                     .oldest(&run.cluster, node)
                     .filter(|id| *id < next)?;
-                let is_exempt = (run.cluster)
+                let is_exempt = run
+                    .cluster
                     .exempts(Exemption::FullDisk, run.is_blocked_by_full_disk(node))
-                    || (run.cluster).exempts(Exemption::StuckFollower, run.is_stuck(node));
+                    || run
+                        .cluster
+                        .exempts(Exemption::StuckFollower, run.is_stuck(node));
                 (!is_exempt).then(|| format!("node {node} has not completed command {id}"))
             })
         })?;
@@ -223,7 +226,9 @@ impl Run<'_> {
         if refuses(&node) != Some(true) {
             return node;
         }
-        let mut others = (self.leader().into_iter())
+        let mut others = self
+            .leader()
+            .into_iter()
             .chain(self.healthy())
             .chain(self.operator.members());
         others.find(|id| refuses(id) == Some(false)).unwrap_or(node)
@@ -410,7 +415,9 @@ impl Run<'_> {
         let token = self.cluster.admin(node, Admin::Compact);
         self.wait(Promise::FreesSpace, RESPONSE_TIMEOUTS, &mut |run| {
             reply = run.cluster.reply(token);
-            (reply.is_none()).then(|| format!("node {node} has not compacted its log"))
+            reply
+                .is_none()
+                .then(|| format!("node {node} has not compacted its log"))
         })?;
         let member = self.cluster.member(node);
         let base = member.and_then(|running| Some(running.member().state().log()?.base().index));
@@ -419,7 +426,7 @@ impl Run<'_> {
                 Ok(())
             }
             Some(Reply::Compacted(Err(CompactError::SnapshotFailed | CompactError::NoState)))
-                if (self.cluster).exempts(
+                if self.cluster.exempts(
                     Exemption::NoSpaceForSnapshot,
                     self.plan.disks != Disks::Ample,
                 ) =>

@@ -160,7 +160,11 @@ impl Run<'_> {
             self.revive(node);
             let count = self.cluster.counts(node).snapshots - before[node.0 as usize];
             // A full follower cannot store entries, so it may need a snapshot for each of them.
-            if count > 0 && (self.cluster).exempts(Exemption::FullDisk, self.is_full(node)) {
+            if count > 0
+                && self
+                    .cluster
+                    .exempts(Exemption::FullDisk, self.is_full(node))
+            {
                 before[node.0 as usize] += count;
                 continue;
             }

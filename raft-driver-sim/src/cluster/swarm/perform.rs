@@ -60,7 +60,8 @@ impl Run<'_> {
             }
             Step::RemoveMember(node) => self.operator.change = Some(Change::Remove(node)),
             Step::ReplaceMember(node) => {
-                (self.operator).add(&mut self.cluster, &mut self.dice, Change::Add);
+                self.operator
+                    .add(&mut self.cluster, &mut self.dice, Change::Add);
                 self.operator.replaces = Some(node);
             }
             Step::Readmit(node) => self.readmit(node),

@@ -82,7 +82,8 @@ impl Run<'_> {
         let installs = elections.min((self.snapshots_received() - snapshots_before) as usize);
         let is_erratic = matches!(syncs, Syncs::UpTo(_)) && elections > 0;
         if !self.cluster.exempts(Exemption::ErraticDisks, is_erratic) {
-            (self.cluster).exempts(Exemption::SnapshotOnSlowDisks, installs > 0);
+            self.cluster
+                .exempts(Exemption::SnapshotOnSlowDisks, installs > 0);
             self.expect_no_election(&tenure, installs, "among equally slow nodes")?;
         }
         if let Some(leader) = self.leader() {
@@ -148,7 +149,10 @@ impl Run<'_> {
             }
             let waited = self.cluster.now().since(since);
             let is_delayed = self.snapshots_received() > snapshots && waited <= 2 * limit;
-            if waited > limit && !(self.cluster).exempts(Exemption::SnapshotOnSlowDisks, is_delayed)
+            if waited > limit
+                && !self
+                    .cluster
+                    .exempts(Exemption::SnapshotOnSlowDisks, is_delayed)
             {
                 let text = format!("with slow disks, {text} in {limit:?}");
                 self.enlarge_disks_or_fail(self.cluster.broken(Promise::Answers, text))?;

@@ -158,7 +158,8 @@ impl Run<'_> {
         self.pass(MEASURE_TIME)?;
         let (tenure, size) = (self.tenure(), self.plan.capacity(node));
         self.oversized_write = size;
-        (self.clients).write(&mut self.cluster, node, Write::pad(size as usize));
+        self.clients
+            .write(&mut self.cluster, node, Write::pad(size as usize));
         self.wait(Promise::Answers, OVERSIZED_TIMEOUTS, &mut |run| {
             (!run.clients.is_idle(&run.cluster, node))
                 .then(|| format!("node {node} has not ended a write of {size} bytes"))

@@ -56,7 +56,7 @@ impl Run<'_> {
             || self
                 .cluster
                 .exempts(Exemption::PreferredLeader, is_preferred)
-            || (self.cluster).exempts(
+            || self.cluster.exempts(
                 Exemption::DifferingLeader,
                 tenure.may_differ && elections <= PREFERRED_ELECTIONS,
             )
@@ -176,7 +176,9 @@ impl Run<'_> {
         if count > MAX_SNAPSHOTS_PER_LEADER
             && percent > 100
             && is_member
-            && !(self.cluster).exempts(Exemption::UnevenLoad, !self.plan.has_even_load())
+            && !self
+                .cluster
+                .exempts(Exemption::UnevenLoad, !self.plan.has_even_load())
         {
             let text = format!(
                 "node {} has received {count} snapshots over a link that carries the load",

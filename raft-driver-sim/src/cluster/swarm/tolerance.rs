@@ -129,7 +129,9 @@ impl Run<'_> {
                 .is_some_and(|verdict| verdict.text.starts_with("healthy"))
         };
         if let Some(wrong) = self.operator.members().into_iter().find(is_wrong)
-            && !(self.cluster).exempts(Exemption::LateFault, self.is_struck_since(&before))
+            && !self
+                .cluster
+                .exempts(Exemption::LateFault, self.is_struck_since(&before))
         {
             let text = format!("node {wrong} says \"healthy\", but node {node} {condition}");
             return Err(self.cluster.broken(Promise::ReportsHealth, text));
@@ -161,7 +163,11 @@ impl Run<'_> {
                     .member(id)
                     .and_then(|running| running.member().disk()),
                 has_free_space: !self.reports_full_disk(id),
-                do_packets_fit: !(self.cluster.host(id).oversized_packet_at).is_some_and(is_recent),
+                do_packets_fit: !self
+                    .cluster
+                    .host(id)
+                    .oversized_packet_at
+                    .is_some_and(is_recent),
             };
             (id, vitals)
         };
@@ -289,7 +295,9 @@ impl Run<'_> {
         };
         let is_blocked = self.cluster.leader().is_some_and(is_blocking);
         if !commits
-            && !(self.cluster).exempts(Exemption::LateFault, self.is_struck_since(&before))
+            && !self
+                .cluster
+                .exempts(Exemption::LateFault, self.is_struck_since(&before))
             && !self.cluster.exempts(Exemption::KeptSlowLeader, is_blocked)
         {
             let text = format!("{text}, but no majority of the voters applies a new command");

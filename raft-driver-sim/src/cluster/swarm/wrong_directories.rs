@@ -32,8 +32,9 @@ impl Run<'_> {
     pub(super) fn cluster_id_of_all(&self) -> Option<u64> {
         let members = self.operator.established().into_iter();
         let running = members.filter(|id| self.cluster.view(*id).is_some());
-        let mut ids =
-            (running.filter(|id| !self.victims.contains(id))).map(|id| self.cluster_id(id));
+        let mut ids = running
+            .filter(|id| !self.victims.contains(id))
+            .map(|id| self.cluster_id(id));
         let first = ids.next()??;
         ids.all(|id| id == Some(first)).then_some(first)
     }

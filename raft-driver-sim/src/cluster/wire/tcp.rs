@@ -137,7 +137,8 @@ impl Connections {
         };
         let taken = bytes.len().min(SEND_BUFFER - half.buffered);
         let segments = bytes[..taken].chunks(SEGMENT);
-        (half.unsent).extend(segments.map(|segment| Segment::Bytes(segment.to_vec())));
+        half.unsent
+            .extend(segments.map(|segment| Segment::Bytes(segment.to_vec())));
         half.buffered += taken;
         half.is_blocked = taken < bytes.len();
         taken

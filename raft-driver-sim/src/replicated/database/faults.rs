@@ -34,7 +34,9 @@ pub(super) fn inject<D: Database>(
 ) {
     match turn {
         ISOLATE => cluster.partition(&[IMPORTER]),
-        COMPACT => (cluster.node_ids().filter(|id| *id != IMPORTER))
+        COMPACT => cluster
+            .node_ids()
+            .filter(|id| *id != IMPORTER)
             .for_each(|id| _ = cluster.admin(id, Admin::Compact)),
         REUNITE => cluster.partition(&[]),
         ..FIRST_CRASH => {}

@@ -207,7 +207,9 @@ impl<'a, P: Default, D: Database> Rules<'a, P, D> {
     ) -> io::Result<()> {
         let mut place = P::default();
         let mut database = (self.open)(&mut place);
-        (self.batches.iter()).try_for_each(|batch| step(&mut database, batch))
+        self.batches
+            .iter()
+            .try_for_each(|batch| step(&mut database, batch))
     }
 
     pub(super) fn hosts_agree(&self) -> io::Result<()> {

@@ -141,7 +141,7 @@ impl<P: Default, S: Storage> Binary<P> for Check<'_, S, P> {
                 .iter_mut()
                 .for_each(|state| _ = apply(state, &command, &at));
             let after = differences(&states)?;
-            (before.into_iter()).find(|difference| {
+            before.into_iter().find(|difference| {
                 after
                     .iter()
                     .any(|other| other.place() == difference.place())
@@ -281,7 +281,8 @@ impl<P: Default, S: Storage> Process for Running<'_, P, S> {
             return Ok(());
         }
         let (state, check) = self.state();
-        (check.invariants_hold(state))
+        check
+            .invariants_hold(state)
             .map_err(|finding| check.explain(Some(&self.origin), (self.history.clone(), finding)))
     }
 

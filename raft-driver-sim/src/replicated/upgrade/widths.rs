@@ -80,9 +80,10 @@ impl<'a> Scan<'a> {
         match shape {
             Shape::Scalar(_) => {}
             Shape::List(items) => items.iter().for_each(|shape| self.note_fields(shape)),
-            Shape::Map(pairs) => {
-                (pairs.keys().chain(pairs.values())).for_each(|shape| self.note_fields(shape))
-            }
+            Shape::Map(pairs) => pairs
+                .keys()
+                .chain(pairs.values())
+                .for_each(|shape| self.note_fields(shape)),
             Shape::Struct(fields) => {
                 self.fields.extend(fields.keys().map(String::as_str));
                 fields.values().for_each(|shape| self.note_fields(shape));

@@ -6,7 +6,10 @@ use raft_replica::member::{Cause, Condition};
 use super::*;
 
 fn waits(hosts: &Hosts, node: NodeId) -> bool {
-    (member(hosts, node).stats().conditions).contains(&Condition::DirectoryCopied)
+    member(hosts, node)
+        .stats()
+        .conditions
+        .contains(&Condition::DirectoryCopied)
 }
 
 fn move_files(hosts: &mut Hosts, node: NodeId) {

@@ -229,7 +229,9 @@ fn compact(hosts: &mut Hosts, node: NodeId) {
 fn assert_verdicts_foresee_the_promotion(hosts: &mut Hosts) {
     let voters = [A, B, C];
     let all_tolerate = |hosts: &Hosts, failures| {
-        (voters.iter()).all(|id| hosts.verdict(*id).unwrap().tolerates == failures)
+        voters
+            .iter()
+            .all(|id| hosts.verdict(*id).unwrap().tolerates == failures)
     };
     until(hosts, 20, |cluster| votes(cluster, A, D) == Some(false));
     hosts.set_stalled(D, Lane::Log, true);

@@ -47,11 +47,11 @@ impl CloneTime {
 
     pub(super) fn end(&mut self, now: Duration) {
         self.entries_applied(now);
-        self.latest = (self
+        self.latest = self
             .running
             .take()
-            .map(|running| (now, running.longest_gap)))
-        .or(self.latest);
+            .map(|running| (now, running.longest_gap))
+            .or(self.latest);
     }
 
     pub(super) fn cost(&self, now: Duration) -> Cost {

@@ -77,7 +77,9 @@ impl Divergence {
             None => true,
         };
         cx.peer(cx.id).is_damaged()
-            && (cx.voters()).any(|peer| !is_wrong(peer) && !peer.is_excluded() && can_serve(peer))
+            && cx
+                .voters()
+                .any(|peer| !is_wrong(peer) && !peer.is_excluded() && can_serve(peer))
     }
 
     /// Whether a member is of the minority. If no voter may still have the majority's state, there is nothing to protect.

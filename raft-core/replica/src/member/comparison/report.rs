@@ -66,7 +66,9 @@ fn log(
 impl Report {
     /// Whether no result for a later entry is known. Each leader begins with an entry, so its comparisons follow those of earlier leaders.
     pub(super) fn precedes(&self, comparison: &Comparison) -> bool {
-        (self.latest.as_ref()).is_none_or(|latest| latest.1.index <= comparison.index)
+        self.latest
+            .as_ref()
+            .is_none_or(|latest| latest.1.index <= comparison.index)
     }
 
     pub(super) fn compared(&mut self, cx: &mut Context, round: u64, comparison: &Comparison) {
@@ -78,7 +80,9 @@ impl Report {
         let (mut confirmed, mut found) = (comparison.confirmed(&voters), comparison.differing());
         // A state that has spread from the minority must not outvote the last correct copy.
         let has_spread = !confirmed.is_empty()
-            && (confirmed.intersection(&voters)).all(|id| self.divergence.is_outvoted(cx, *id));
+            && confirmed
+                .intersection(&voters)
+                .all(|id| self.divergence.is_outvoted(cx, *id));
         if has_spread {
             found.extend(std::mem::take(&mut confirmed));
             found.sort_unstable();

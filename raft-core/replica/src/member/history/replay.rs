@@ -140,7 +140,7 @@ impl History {
         let (files, mut positions) = (Snapshots(Arc::clone(&self.dir)), self.snapshots()?);
         // Loading a damaged one reports its damage.
         let is_empty = |position| {
-            (files.header(position)).is_ok_and(|snapshot| {
+            files.header(position).is_ok_and(|snapshot| {
                 snapshot.is_placeholder() || snapshot.kind == Kind::Checkpoint
             })
         };
@@ -283,7 +283,7 @@ impl<S: Storage> Replay<S> {
         self.replica.check_saved()?;
         let progress = self.replica.agreed();
         let has_run = |session, number| {
-            (progress.sessions.get(&session)).is_some_and(|session| {
+            progress.sessions.get(&session).is_some_and(|session| {
                 number < session.answered
                     || session.answers.get(number).is_some()
                     || session.has_lost_result(number)

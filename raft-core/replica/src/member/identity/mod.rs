@@ -255,7 +255,9 @@ impl Admission {
             "an admitted member keeps its files",
         )?;
         let is_first_to_bootstrap = matches!(self.pending, Pending::Reset(_))
-            && !(cx.handshakes.values())
+            && !cx
+                .handshakes
+                .values()
                 .any(|(handshake, _)| handshake.disk_identity.is_admitted());
         ensure(
             !is_first_to_bootstrap || self.initial_difference(cx).is_none(),
@@ -443,8 +445,12 @@ impl Admission {
 
     fn reason_to_wait(&self, cx: &Context, book: &AddressBook) -> Option<waiting::Reason> {
         let own = (&self.disk_identity, self.origin);
-        let outdated = (self.outdated.find(cx)).filter(|_| cx.known_leader().is_none());
-        (outdated.map(waiting::Reason::OutdatedPeer))
+        let outdated = self
+            .outdated
+            .find(cx)
+            .filter(|_| cx.known_leader().is_none());
+        outdated
+            .map(waiting::Reason::OutdatedPeer)
             .or_else(|| waiting::reason(cx, own, &self.survivors, self.initial_state, book))
             .or_else(|| {
                 let is_kept_out = self.is_waiting_copy() && cx.votes(cx.id) == Some(true);

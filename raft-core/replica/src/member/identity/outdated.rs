@@ -83,6 +83,8 @@ impl OutdatedPeers {
     pub(super) fn find(&self, cx: &Context) -> Option<NodeId> {
         let is_current =
             |suspect: &Suspect| suspect.is_refused && is_remembered(cx, suspect.last_heard);
-        (self.0.iter()).find_map(|(id, suspect)| is_current(suspect).then_some(*id))
+        self.0
+            .iter()
+            .find_map(|(id, suspect)| is_current(suspect).then_some(*id))
     }
 }

@@ -24,8 +24,9 @@ pub(super) fn is_at_member_address(cx: &Context, book: &AddressBook, from: NodeI
     // While an addition is not committed, a handshake from the address of a caller may still be waiting in the inbox.
     let committed = state.members_at(state.commit());
     // A node that is being added is a stranger until it has been admitted. It may still have the directory of a rehearsal.
-    let is_admitted =
-        !(book.incarnation(cx, from)).is_some_and(|incarnation| incarnation.is_unassigned());
+    let is_admitted = !book
+        .incarnation(cx, from)
+        .is_some_and(|incarnation| incarnation.is_unassigned());
     let has_address = cx.settings.peers.contains_key(&from) || book.stored(from).is_some();
     has_address
         && is_admitted

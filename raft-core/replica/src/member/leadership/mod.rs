@@ -98,7 +98,11 @@ fn outcome(action: &Action) -> Option<Successor> {
 
 /// After a failure the hosts try the program in turn, and a preferred one must not cut this host's try short.
 fn is_retrying(cx: &Context) -> bool {
-    (cx.peers().own.health.conditions).contains(&Condition::ProgramDown)
+    cx.peers()
+        .own
+        .health
+        .conditions
+        .contains(&Condition::ProgramDown)
 }
 
 impl LeadershipState {

@@ -31,7 +31,9 @@ struct Failure {
 
 impl Failure {
     fn wait(self) -> Duration {
-        (self.backoff.of(times::HEALTHY_TIME)).min(times::LONGEST_BACKOFF)
+        self.backoff
+            .of(times::HEALTHY_TIME)
+            .min(times::LONGEST_BACKOFF)
     }
 }
 

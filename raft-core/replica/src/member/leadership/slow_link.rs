@@ -79,7 +79,8 @@ pub(super) fn may_take_back(cx: &Context, quorum_rtts: &QuorumRtts, id: NodeId) 
     };
     match headroom(&cx.settings.config, other) {
         Headroom::Ample => true,
-        Headroom::Fair | Headroom::Tight => (quorum_rtts.report_of(cx, cx.id))
+        Headroom::Fair | Headroom::Tight => quorum_rtts
+            .report_of(cx, cx.id)
             .is_some_and(|own| other <= own.quorum_rtt + own.quorum_rtt / TOLERANCE_DIVISOR),
         Headroom::None => false,
     }

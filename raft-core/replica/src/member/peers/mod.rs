@@ -121,7 +121,10 @@ impl Peers {
     /// A full follower repeats its announcement, so a lost one does no harm, and none has to be withdrawn.
     pub(crate) fn expire_full(&mut self, now: Duration, leads: bool) {
         for record in self.records.values_mut() {
-            (record.log.full_at).take_if(|at| !leads || now >= *at + times::FULL_REPORT_LIFETIME);
+            record
+                .log
+                .full_at
+                .take_if(|at| !leads || now >= *at + times::FULL_REPORT_LIFETIME);
         }
     }
 
@@ -142,6 +145,7 @@ impl Peers {
     /// Forgets the nodes that are not members. A node that is joining may not know yet that its leader is one.
     pub(crate) fn retain_members(&mut self, state: &State) {
         let is_member = |id| state.membership().slot_of(id).is_some();
-        (self.records).retain(|id, _| is_member(*id) || state.leader() == Some(*id));
+        self.records
+            .retain(|id, _| is_member(*id) || state.leader() == Some(*id));
     }
 }

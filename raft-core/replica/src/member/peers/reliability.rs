@@ -42,7 +42,10 @@ impl Peer<'_> {
         let process = self
             .recent_handshake()
             .and_then(|handshake| handshake.process.as_ref());
-        let health = (self.own().map(|own| &own.health)).or(process.map(|process| &process.health));
+        let health = self
+            .own()
+            .map(|own| &own.health)
+            .or(process.map(|process| &process.health));
         health
             .map(|report| report.conditions.clone())
             .unwrap_or_default()
@@ -65,16 +68,23 @@ impl Peer<'_> {
 
     /// This holds while it is down, because the cluster still needs the program then.
     pub(crate) fn has_program(self) -> bool {
-        let process =
-            (self.handshakes.get(&self.id)).and_then(|(handshake, _)| handshake.process.as_ref());
+        let process = self
+            .handshakes
+            .get(&self.id)
+            .and_then(|(handshake, _)| handshake.process.as_ref());
         process.is_some_and(|process| process.health.has_program) && !self.is_excluded()
     }
 
     /// Whether it has found its database damaged. This holds while it is down, because a restart repairs nothing.
     pub(crate) fn is_damaged(self) -> bool {
-        let process =
-            (self.handshakes.get(&self.id)).and_then(|(handshake, _)| handshake.process.as_ref());
-        let health = (self.own().map(|own| &own.health)).or(process.map(|process| &process.health));
+        let process = self
+            .handshakes
+            .get(&self.id)
+            .and_then(|(handshake, _)| handshake.process.as_ref());
+        let health = self
+            .own()
+            .map(|own| &own.health)
+            .or(process.map(|process| &process.health));
         health.is_some_and(|report| report.conditions.contains(&Condition::DatabaseDamaged))
     }
 
@@ -97,7 +107,8 @@ impl Peer<'_> {
             Some(Cause::DiskFull)
         } else {
             let log = &self.record().log;
-            (log.blocked).or(log.is_breaking.then_some(Cause::StreamBreaks))
+            log.blocked
+                .or(log.is_breaking.then_some(Cause::StreamBreaks))
         }
     }
 
@@ -161,7 +172,8 @@ impl Peer<'_> {
 
     /// `None` if it would refuse to succeed this leader, or could not win.
     pub(crate) fn suitability(self) -> Option<Suitability> {
-        let has_log = (self.progress())
+        let has_log = self
+            .progress()
             .is_none_or(|progress| !progress.lost_entries && progress.mode != SendMode::Snapshot);
         if !has_log || !matches!(self.record().willingness, Willingness::Since(_)) {
             None
@@ -182,12 +194,18 @@ impl Peer<'_> {
         self.conditions().iter().any(|condition| match condition {
             // These are the same under any leader, although not every node reports them.
             Condition::StoreFull | Condition::Restoring => false,
-            _ => (self.voters().filter(runs)).any(|peer| !peer.conditions().contains(condition)),
+            _ => self
+                .voters()
+                .filter(runs)
+                .any(|peer| !peer.conditions().contains(condition)),
         })
     }
 
     pub(crate) fn bit(self) -> u64 {
-        (self.state.membership().slot_of(self.id)).map_or(0, |slot| 1 << slot)
+        self.state
+            .membership()
+            .slot_of(self.id)
+            .map_or(0, |slot| 1 << slot)
     }
 
     /// For this member itself: what it reports to its leader. A hung voter sends no handshakes, although its transport runs.

@@ -28,8 +28,10 @@ impl Window {
 
     /// `None` unless two slots have a round trip, because the responses that waited during a pause all arrive at once.
     pub(super) fn shortest(&self, now: Duration, period: Duration) -> Option<Duration> {
-        let recent =
-            (self.0.iter()).filter(|(at, _)| now <= *at + times::QUORUM_RTT_PERIODS * period);
+        let recent = self
+            .0
+            .iter()
+            .filter(|(at, _)| now <= *at + times::QUORUM_RTT_PERIODS * period);
         recent.clone().nth(1)?;
         recent.map(|(_, shortest)| *shortest).min()
     }

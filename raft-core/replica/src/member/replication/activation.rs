@@ -83,8 +83,10 @@ pub(crate) fn complete(
     status.active_version = versions.active;
     status.supported_version = versions.supported;
     let holds = |limit: &u32| versions.is_own_applied && announced(cx.id) <= *limit;
-    status.max_version =
-        (cx.settings.max_version).filter(|limit| holds(limit) && *limit >= versions.active);
+    status.max_version = cx
+        .settings
+        .max_version
+        .filter(|limit| holds(limit) && *limit >= versions.active);
     let highest = holders
         .iter()
         .map(|id| announced(*id))

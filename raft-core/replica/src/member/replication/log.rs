@@ -135,7 +135,11 @@ impl Log {
             "the core's actions wait exactly until the log follows an installed snapshot",
         )?;
         ensure(
-            !(self.tasks.iter().skip(1)).any(|task| matches!(task, LogTask::Remove(_))),
+            !self
+                .tasks
+                .iter()
+                .skip(1)
+                .any(|task| matches!(task, LogTask::Remove(_))),
             "a removal of files ends before the log changes again",
         )?;
         self.entries.check()

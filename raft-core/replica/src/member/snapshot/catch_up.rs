@@ -170,8 +170,10 @@ impl Snapshots {
 fn is_history_compared(cx: &Context, leader: NodeId) -> bool {
     let (commit, term) = (cx.state().commit(), cx.state().current_term());
     let is_compared = |history: &History| history.leads >= Some(term) && history.commit >= commit;
-    let history =
-        (cx.handshakes.get(&leader)).and_then(|(handshake, _)| handshake.history.as_ref());
+    let history = cx
+        .handshakes
+        .get(&leader)
+        .and_then(|(handshake, _)| handshake.history.as_ref());
     commit == LogIndex(0) || history.is_some_and(is_compared)
 }
 

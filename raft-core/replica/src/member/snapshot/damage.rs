@@ -90,7 +90,9 @@ impl Snapshots {
             let leader = handshake.and_then(|handshake| handshake.leader.as_ref());
             cx.is_joining() && leader.is_some_and(|leader| leader.0 == *id)
         };
-        let leader = (self.receiver.awaited_leader(cx))
+        let leader = self
+            .receiver
+            .awaited_leader(cx)
             .or_else(|| cx.handshakes.keys().copied().find(says_it_leads))
             .filter(|id| cx.peer(*id).is_damaged())?;
         Some(format!(

@@ -79,8 +79,9 @@ impl Announcements {
     /// Returns whether the leader has been full for so long that any follower with free space should take over.
     pub(super) fn leader_is_full(&mut self, cx: &mut Context) -> bool {
         cx.notify(Notice::Caller(News::Full));
-        let series =
-            (self.full_leader).filter(|(_, at)| cx.since(*at) < times::FULL_REPORT_LIFETIME);
+        let series = self
+            .full_leader
+            .filter(|(_, at)| cx.since(*at) < times::FULL_REPORT_LIFETIME);
         let first = series.map_or(cx.now, |(first, _)| first);
         self.full_leader = Some((first, cx.now));
         cx.since(first) >= times::TAKEOVER_TIMEOUTS * cx.election_timeout()

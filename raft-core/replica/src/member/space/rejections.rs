@@ -21,7 +21,8 @@ pub(super) struct Rejections {
 
 impl Rejections {
     pub(super) fn count_as_full(&self, cx: &Context) -> bool {
-        (self.latest).is_some_and(|at| cx.since(at) < times::FULL_REPORT_LIFETIME)
+        self.latest
+            .is_some_and(|at| cx.since(at) < times::FULL_REPORT_LIFETIME)
     }
 
     /// Records a rejection. Returns whether retrying the request is pointless.

@@ -132,7 +132,11 @@ pub fn verify<S: Storage>(
     if differences::includes(&*dir, settings.config.id()) {
         findings.push(Finding::StateDiffers);
     }
-    if (files.state.disk_identity()).is_some_and(|identity| identity.is_rehearsal()) {
+    if files
+        .state
+        .disk_identity()
+        .is_some_and(|identity| identity.is_rehearsal())
+    {
         findings.push(Finding::Rehearsal);
     }
     Ok(Verified {

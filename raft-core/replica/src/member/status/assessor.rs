@@ -36,7 +36,8 @@ fn summarize(cx: &Context, impairments: &Impairments) -> Assessment {
         .iter()
         .filter(|(_, impairment)| impairment.is_none())
         .count();
-    let mut named = (impairments.iter())
+    let mut named = impairments
+        .iter()
         .filter_map(|(id, impairment)| Some((members.slot_of(*id)? as u8, (*impairment)?)));
     Assessment {
         spare: counted.saturating_sub(members.majority()) as u8,
@@ -47,7 +48,8 @@ fn summarize(cx: &Context, impairments: &Impairments) -> Assessment {
 impl Assessor {
     pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
         ensure(
-            (self.latest).is_none_or(|latest| latest.term <= cx.state().current_term()),
+            self.latest
+                .is_none_or(|latest| latest.term <= cx.state().current_term()),
             "an assessment of the voters is from a term that has begun",
         )
     }

@@ -68,5 +68,10 @@ fn a_bootstrap_refuses_no_current_peer() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.pass(20 * T);
     let is_refusal = |output: &Output| matches!(output, Output::Notice(Notice::Dropped { reason, .. }) if *reason == "outdated_peer");
-    assert!(!(hosts.all.values()).any(|host| host.outputs.iter().any(is_refusal)));
+    assert!(
+        !hosts
+            .all
+            .values()
+            .any(|host| host.outputs.iter().any(is_refusal))
+    );
 }

@@ -295,11 +295,13 @@ impl Member {
     }
 
     fn is_waiting_copy(&self) -> bool {
-        (self.log.as_ref()).is_some_and(|log| log.admission.is_waiting_copy())
+        self.log
+            .as_ref()
+            .is_some_and(|log| log.admission.is_waiting_copy())
     }
 
     fn has_wrong_state(&self) -> bool {
-        (self.components()).is_some_and(|components| {
+        self.components().is_some_and(|components| {
             components
                 .comparisons
                 .divergence()

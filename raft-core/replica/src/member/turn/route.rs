@@ -317,7 +317,9 @@ impl Member {
 
     fn pursue(&mut self, goal: &MemberChange) -> Step {
         match &mut self.log {
-            Some(log) => (log.components).change_members(&mut self.cx, &mut self.leadership, goal),
+            Some(log) => log
+                .components
+                .change_members(&mut self.cx, &mut self.leadership, goal),
             None => Step::Refused(ChangeError::NoLog),
         }
     }

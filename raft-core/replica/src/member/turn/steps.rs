@@ -54,7 +54,9 @@ impl Member {
             log.admission.request_handshake(leader);
         }
         let is_stopping = self.leadership.stops_work(&self.cx);
-        (log.components.space).follow_program(&mut self.cx, is_stopping);
+        log.components
+            .space
+            .follow_program(&mut self.cx, is_stopping);
         if self.leadership.departures.report() != self.cx.peers().own.health.departure {
             self.announce_conditions();
         }

@@ -176,7 +176,9 @@ impl Value {
             Value::Text(text) => text.bytes().any(counts),
             Value::Address(address) => !address.is_unspecified(),
             Value::Variant(_, None) => counts_letters,
-            _ => (self.parts().iter())
+            _ => self
+                .parts()
+                .iter()
                 .any(|part| part.0 != Step::Key && part.1.has_data(counts_letters)),
         }
     }

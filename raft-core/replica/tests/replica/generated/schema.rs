@@ -143,7 +143,8 @@ impl Serialize for Value {
             Value::Map(all) => to.collect_map(all.iter().map(|[key, value]| (key, value))),
             Value::Struct(all) => {
                 let mut fields = to.serialize_struct("Struct", all.len())?;
-                (all.iter()).try_for_each(|(name, value)| fields.serialize_field(name, value))?;
+                all.iter()
+                    .try_for_each(|(name, value)| fields.serialize_field(name, value))?;
                 fields.end()
             }
             Value::Variant(name, None) => to.serialize_unit_variant("Enum", 0, name),
@@ -297,8 +298,9 @@ impl<'de> Visitor<'de> for &Type {
             return Err(wrong_type());
         };
         let (name, from) = from.variant::<String>()?;
-        let variant =
-            (variants.iter()).find(|variant| variant.name == name || variant.alias == Some(&name));
+        let variant = variants
+            .iter()
+            .find(|variant| variant.name == name || variant.alias == Some(&name));
         let value = match (variant, catch_all) {
             (
                 Some(Variant {

@@ -84,7 +84,9 @@ fn explain(error: AskError) -> Failure {
 
 /// A state that has spread from an outvoted member looks like that of a majority, so the member that differs may be the last correct one.
 fn doubts(comparison: &Comparison, reported: &[NodeId]) -> String {
-    let doubtful = (comparison.members.iter())
+    let doubtful = comparison
+        .members
+        .iter()
         .filter(|member| member.result == Compared::Equal && reported.contains(&member.id))
         .filter(|_| !comparison.differing().is_empty());
     let line = |id| {

@@ -58,7 +58,9 @@ impl Alarm {
         // A deadline that has passed would use up the signals at once.
         let at = deadline.max(Instant::now()).since_start();
         for (timer, delay) in self.resumers.iter().zip(RESUME_DELAYS) {
-            (timer.set(at.saturating_add(delay))).map_err(failed("timer_settime", ENFORCE))?;
+            timer
+                .set(at.saturating_add(delay))
+                .map_err(failed("timer_settime", ENFORCE))?;
         }
         Ok(())
     }

@@ -308,7 +308,9 @@ impl Keeper {
             program.end_lease(program.lease_end, self.grace);
         }
         if program.status.is_some() {
-            (program.group).take_if(|pid| test_kill_process_group(*pid) == Err(Errno::SRCH));
+            program
+                .group
+                .take_if(|pid| test_kill_process_group(*pid) == Err(Errno::SRCH));
         }
         let is_over = match program.kill_at {
             // A start script dies of the stop signal at once, while the program that it started is still saving its work.

@@ -38,7 +38,8 @@ pub(super) fn run(
 ) -> Outcome {
     let code = wait(group, reason_to_kill).and_then(|status| {
         // A hook that was killed has not finished, so its workers would overlap with the next attempt.
-        (status.code())
+        status
+            .code()
             .ok_or_else(|| Outcome::Failed(format!("it was killed by a signal: {status}")))
     });
     match code {

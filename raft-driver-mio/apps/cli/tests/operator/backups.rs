@@ -99,7 +99,9 @@ fn a_much_smaller_backup_keeps_the_previous_one_among_a_limited_number() {
     };
     let exists = |letter: &str| {
         let read = |name| fs::read_to_string(folder.path().join(name)).expect("a file");
-        (names(folder.path()).into_iter()).any(|name| read(name).contains(&letter.repeat(100)))
+        names(folder.path())
+            .into_iter()
+            .any(|name| read(name).contains(&letter.repeat(100)))
     };
     assert!(!is_kept("A", 50_000) && !is_kept("A", 30_000));
     // Regular purges take all the names.

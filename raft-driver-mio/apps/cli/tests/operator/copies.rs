@@ -104,7 +104,11 @@ fn an_application_confirms_a_copy_through_its_handle() {
         return skip("birth times");
     }
     let node = test_nodes::visits::start(&hosts.members[0], false);
-    let waits = || (cluster::status(&node).conditions).contains(&Condition::DirectoryCopied);
+    let waits = || {
+        cluster::status(&node)
+            .conditions
+            .contains(&Condition::DirectoryCopied)
+    };
     assert!(waits());
     node.confirm_copy().expect("a running node");
     wait_until("the wait ends", || !waits());

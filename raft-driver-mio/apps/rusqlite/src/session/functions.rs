@@ -107,8 +107,9 @@ struct Dates {
 impl Dates {
     fn call(&mut self, name: &str, call: &Context, millis: u64) -> Result<Value> {
         if self.millis != Some(millis) {
-            let mut now =
-                (self.originals).prepare_cached("SELECT datetime(?, 'unixepoch', 'subsec')")?;
+            let mut now = self
+                .originals
+                .prepare_cached("SELECT datetime(?, 'unixepoch', 'subsec')")?;
             self.now = now.query_row([millis as f64 / 1000.0], |row| row.get(0))?;
             self.millis = Some(millis);
             self.results.clear();
@@ -162,5 +163,7 @@ fn date(originals: &Connection, name: &str, call: &Context, now: &str) -> Result
     }
     values.extend((call.len() == time).then_some(ValueRef::from(now)));
     let sql = format!("SELECT {name}({})", vec!["?"; values.len()].join(","));
-    (originals.prepare_cached(&sql)?).query_row(params_from_iter(values), |row| row.get(0))
+    originals
+        .prepare_cached(&sql)?
+        .query_row(params_from_iter(values), |row| row.get(0))
 }

@@ -65,7 +65,9 @@ fn failed_call() -> Option<i32> {
     let error = io::Error::last_os_error();
     match error.kind() {
         NotFound | AlreadyExists | Interrupted | WouldBlock | TimedOut | BrokenPipe => None,
-        _ => (error.raw_os_error()).filter(|code| *code != 0 && !OUT_OF_RANGE.contains(code)),
+        _ => error
+            .raw_os_error()
+            .filter(|code| *code != 0 && !OUT_OF_RANGE.contains(code)),
     }
 }
 
@@ -158,7 +160,9 @@ impl<P: Procedure> Guarded<P> {
         }
         let is_migration = matches!(work, Work::Migrate(..));
         let is_in_memory = self.state().temp_store.is_some();
-        let is_full = (result.as_ref()).is_err_and(|error| error.code() == Some(ffi::SQLITE_FULL));
+        let is_full = result
+            .as_ref()
+            .is_err_and(|error| error.code() == Some(ffi::SQLITE_FULL));
         let result = match result {
             // SQLite reports that as a full disk, for which all members would wait for ever.
             _ if is_full && (!seen.any || is_in_memory) => {
@@ -238,7 +242,9 @@ impl<P: Procedure> Guarded<P> {
         self.db.execute_batch(&sql)?;
         // A change of `temp_store` drops them.
         if !self.db.table_exists(Some("temp"), "raft_reset")? {
-            (TEMP_TABLES.iter()).try_for_each(|sql| self.db.execute_batch(sql))?;
+            TEMP_TABLES
+                .iter()
+                .try_for_each(|sql| self.db.execute_batch(sql))?;
         }
         self.reload()
     }
@@ -254,7 +260,9 @@ impl<P: Procedure> Guarded<P> {
 
 fn is_shared(error: &rusqlite::Error, seen: &Seen, is_migration: bool) -> bool {
     // An error with a position in the SQL has no code here, and is always `SQLITE_ERROR`.
-    let code = (error.sqlite_extended_error_code()).unwrap_or(ffi::SQLITE_ERROR);
+    let code = error
+        .sqlite_extended_error_code()
+        .unwrap_or(ffi::SQLITE_ERROR);
     match code & 0xff {
         // SQLite refuses to allocate 2 GB at once, without asking the system.
         ffi::SQLITE_NOMEM => !seen.any && !has_heap_limit(),

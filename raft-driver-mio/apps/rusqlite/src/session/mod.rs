@@ -319,7 +319,9 @@ impl<P: Procedure> Guarded<P> {
     ) -> io::Result<Written<P>> {
         check_revision(command.revision).map_err(io::Error::other)?;
         let checks = self.begin(command, at, pass).map_err(failure)?;
-        let result = (self.traced(checks, |session| session.work(command, at))).map_err(failure)?;
+        let result = self
+            .traced(checks, |session| session.work(command, at))
+            .map_err(failure)?;
         host::note();
         reset_cause();
         let mut run = mem::take(&mut self.state().run);

@@ -97,7 +97,8 @@ impl Orphans {
 }
 
 fn violated_keys(db: &Connection, child: &str) -> Result<Vec<ViolatedKey>> {
-    let keys: Vec<(u32, String)> = (db.prepare(VIOLATED)?)
+    let keys: Vec<(u32, String)> = db
+        .prepare(VIOLATED)?
         .query_map([child], |row| row.try_into())?
         .collect::<Result<_>>()?;
     let describe = |(id, parent): (u32, String)| {

@@ -24,7 +24,9 @@ impl<P: Procedure> Guarded<P> {
         let result = catch_unwind(AssertUnwindSafe(procedure));
         host::discard_cause();
         result.unwrap_or_else(|payload| {
-            let message = (payload.downcast_ref::<&str>().copied())
+            let message = payload
+                .downcast_ref::<&str>()
+                .copied()
                 .or(payload.downcast_ref::<String>().map(String::as_str))
                 .unwrap_or("it has no message");
             Err(self.error_of(message))

@@ -115,7 +115,9 @@ fn first_new<'a>(all: &'a [Fault], known: &[Fault]) -> Option<&'a Fault> {
             .count()
     };
     let has_grown = |fault: &&Fault| count(all, fault) > count(known, fault);
-    (all.iter().filter(has_grown)).min_by_key(|fault| known.contains(fault))
+    all.iter()
+        .filter(has_grown)
+        .min_by_key(|fault| known.contains(fault))
 }
 
 impl<P: Procedure> Guarded<P> {
@@ -172,7 +174,8 @@ impl<P: Procedure> Guarded<P> {
                 Err(error) => return vec![error.message()],
             };
         // Each trigger has a program of its own, with its own registers.
-        let calls = (program.chunk_by(|_, next| next.address > 0))
+        let calls = program
+            .chunk_by(|_, next| next.address > 0)
             .flat_map(|instructions| calls(instructions, impure));
         let refusal = |(name, arguments): (&str, Vec<Option<&str>>)| {
             let call = format!("SELECT {name}({})", vec!["?"; arguments.len()].join(","));
@@ -227,7 +230,8 @@ fn calls<'a>(
     let strings =
         BTreeMap::from_iter(strings.map(|instruction| (instruction.p2, &*instruction.text)));
     let call = |instruction: &Instruction| {
-        let (name, arity) = (functions.iter())
+        let (name, arity) = functions
+            .iter()
             .find(|(name, arity)| instruction.text == format!("{name}({arity})"))?;
         // The first operand has a bit for each constant argument, and the second is the register of the first argument.
         let (constants, first) = (instruction.p1 as u32, instruction.p2);

@@ -15,8 +15,11 @@ pub(crate) fn check(sql: &str, virtual_tables: &[String]) -> Result<(), Error> {
     if virtual_tables.is_empty() || text::find(sql, &["returning"]).is_none() {
         return Ok(());
     }
-    let is_virtual =
-        |table: String| (virtual_tables.iter()).any(|name| name.eq_ignore_ascii_case(&table));
+    let is_virtual = |table: String| {
+        virtual_tables
+            .iter()
+            .any(|name| name.eq_ignore_ascii_case(&table))
+    };
     if text::after_keyword(sql, "returning").is_some()
         && text::inserted_table(sql).is_some_and(is_virtual)
     {

@@ -112,7 +112,9 @@ pub(crate) fn stored_tables(db: &Connection) -> Result<Vec<Table>> {
         let indexes: Vec<(String, bool)> = indexes
             .query_map([&name], |row| row.try_into())?
             .collect::<Result<_>>()?;
-        let key = (indexes.iter()).find(|index| index.1 && !has_rowid && indexes.len() > 1);
+        let key = indexes
+            .iter()
+            .find(|index| index.1 && !has_rowid && indexes.len() > 1);
         let is_free = |name: &&str| {
             !columns
                 .iter()

@@ -75,7 +75,8 @@ pub(crate) fn unset_counter(sql: &str) -> Option<&'static str> {
 }
 
 fn is_called(tokens: &[&str], name: &str) -> bool {
-    (tokens.windows(3))
+    tokens
+        .windows(3)
         .any(|three| unquote(three[0]).eq_ignore_ascii_case(name) && three[1..] == ["(", ")"])
 }
 
@@ -183,9 +184,9 @@ fn pieces(mut sql: &str) -> impl Iterator<Item = &str> {
             character.is_whitespace() || character == '\u{feff}'
         });
         let length = match PAIRS.iter().find(|pair| sql.starts_with(pair.0)) {
-            Some((open, close)) => {
-                (sql[open.len()..].find(close)).map(|length| open.len() + length + close.len())
-            }
+            Some((open, close)) => sql[open.len()..]
+                .find(close)
+                .map(|length| open.len() + length + close.len()),
             None => sql
                 .find(|character| !is_in_word(character))
                 .map(|length| length.max(1)),

@@ -41,7 +41,8 @@ fn observe(state: &mut State, event: TraceEvent, checks: Checks) -> Result<(), E
         }
         // SQLite reports triggers, their steps and the statements of virtual tables as comments.
         TraceEvent::Stmt(_, comment) if checks.counters => {
-            (traced.counters)
+            traced
+                .counters
                 .check_count(comment.trim_start_matches('-'), &schema.changes_readers)?;
         }
         TraceEvent::Profile(statement, _) => {
@@ -83,15 +84,17 @@ impl<P: Procedure> Guarded<P> {
         let events = TraceEventCodes::SQLITE_TRACE_STMT | TraceEventCodes::SQLITE_TRACE_PROFILE;
         self.db.trace_v2(events, Some(observe))?;
         let result = work(self);
-        (self.db).trace_v2(TraceEventCodes::empty(), None::<fn(TraceEvent)>)?;
+        self.db
+            .trace_v2(TraceEventCodes::empty(), None::<fn(TraceEvent)>)?;
         Ok(result)
     }
 
     /// The refusal of a command whose transaction an error has ended. What it has done since has seen the state before the batch, which
     /// differs between members. So only an error that it has passed on at once can remain its result.
     pub(super) fn explain_ending<T>(&self, run: &Run, result: &Result<T, Error>) -> Option<Error> {
-        let is_too_big =
-            (result.as_ref()).is_err_and(|error| error.code() == Some(ffi::SQLITE_TOOBIG));
+        let is_too_big = result
+            .as_ref()
+            .is_err_and(|error| error.code() == Some(ffi::SQLITE_TOOBIG));
         if is_too_big && !run.traced.has_outlived_transaction {
             return Self::refusal(run);
         }

@@ -92,7 +92,10 @@ pub fn find(db: &Connection) -> Result<Option<String>> {
     // The cache may still have a page that the file has lost.
     db.release_memory()?;
     let first = |tables: Option<Vec<String>>| match tables {
-        Some(all) => (all.iter().find_map(|table| in_table(db, table).transpose())).transpose(),
+        Some(all) => all
+            .iter()
+            .find_map(|table| in_table(db, table).transpose())
+            .transpose(),
         None => Ok(Some("its schema cannot be read".into())),
     };
     or_corruption(unless_sql_fails(select(db, TABLES, |row| row.get(0))).and_then(first))
@@ -122,7 +125,8 @@ pub(crate) fn in_table(db: &Connection, table: &str) -> Result<Option<String>> {
 
 /// Runs the queries that `generator` returns for a table.
 fn scan(db: &Connection, generator: &str, table: &str) -> Result<()> {
-    let queries: Result<Vec<String>> = (db.prepare(generator))
+    let queries: Result<Vec<String>> = db
+        .prepare(generator)
         .and_then(|mut statement| statement.query_map([table], |row| row.get(0))?.collect());
     for sql in unless_sql_fails(queries)?.unwrap_or_default() {
         unless_sql_fails(db.query_row(&sql, [], |_| Ok(())))?;

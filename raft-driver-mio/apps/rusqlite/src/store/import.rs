@@ -28,7 +28,9 @@ pub(super) fn write<P: Procedure>(
     }
     let db = Connection::open(&path).map_err(failure)?;
     script(&db, "BEGIN; DELETE FROM raft_progress")?;
-    (progress.iter()).try_for_each(|(key, record)| store(&db, *key, Some(record)))?;
+    progress
+        .iter()
+        .try_for_each(|(key, record)| store(&db, *key, Some(record)))?;
     // Unlike closing, this reports a failure to move the WAL into the file.
     script(&db, "COMMIT; PRAGMA wal_checkpoint(TRUNCATE)")?;
     drop(db);

@@ -244,7 +244,9 @@ impl<P: Procedure> Store<P> {
                 .set(self.begin()?.facts().map_err(failure)?);
         }
         let db = self.begin()?.db();
-        (progress.iter()).try_for_each(|(key, record)| store(db, *key, record.as_ref()))?;
+        progress
+            .iter()
+            .try_for_each(|(key, record)| store(db, *key, record.as_ref()))?;
         let pages = count_pages(db)?;
         // `free_space` stops ordinary writes earlier, but not deletions, or one that changes many pages.
         let size = pages.all * file.page_size;
@@ -283,7 +285,8 @@ impl<P: Procedure> Database for Store<P> {
         // The batch is committed, so the member must not retry it as it would for a full disk.
         writer.committed().map_err(io::Error::other)?;
         let wal = file.count_wal(writer.db()).unwrap_or(0);
-        (file.turns).end_batch(Some(wal), schedule::debt(unused, size - used));
+        file.turns
+            .end_batch(Some(wal), schedule::debt(unused, size - used));
         Ok(())
     }
 
@@ -394,8 +397,9 @@ fn store(db: &Connection, key: u64, record: Option<&Vec<u8>>) -> io::Result<()> 
     let put = "INSERT INTO raft_progress VALUES(?1, ?2) ON CONFLICT DO UPDATE SET value = ?2";
     let delete = "DELETE FROM raft_progress WHERE key = ?1 AND ?2 IS NULL";
     let sql = if record.is_some() { put } else { delete };
-    let stored =
-        (db.prepare_cached(sql)).and_then(|mut statement| statement.execute((key as i64, record)));
+    let stored = db
+        .prepare_cached(sql)
+        .and_then(|mut statement| statement.execute((key as i64, record)));
     stored.map(drop).map_err(failure)
 }
 

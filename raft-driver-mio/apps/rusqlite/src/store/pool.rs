@@ -167,7 +167,9 @@ impl<P: Procedure> Readers<P> {
         // The query pins the state. It also loads a new schema, which some pragmas do not notice by themselves.
         let pin = "BEGIN; SELECT 1 FROM sqlite_schema LIMIT 0";
         let session = session.and_then(|session| session.db().execute_batch(pin).map(|()| session));
-        let session = (session.inspect_err(|error| file.damage.note(error))).map_err(failure)?;
+        let session = session
+            .inspect_err(|error| file.damage.note(error))
+            .map_err(failure)?;
         Ok(Pooled {
             session: Some(session),
             file: Arc::clone(&file),

@@ -94,7 +94,10 @@ impl Sizes {
     /// A checkpoint that does not fit would take the space of the member's log, and free nothing. It can have the end of the WAL's file,
     /// which a batch that was rolled back may have filled.
     pub(crate) fn checkpoint_fits(&self) -> bool {
-        self.growth() <= (self.free).saturating_add(self.wal_file.saturating_sub(self.wal))
+        self.growth()
+            <= self
+                .free
+                .saturating_add(self.wal_file.saturating_sub(self.wal))
     }
 
     /// Whether a batch must wait for a checkpoint, because that would never fit after its commit. Most of the batch is in the WAL's file,
@@ -190,7 +193,8 @@ impl Schedule {
     }
 
     fn has_long_read(&self) -> bool {
-        (self.obstacle).is_some_and(|obstacle| obstacle.last_seen - obstacle.first_seen >= MAX_WAIT)
+        self.obstacle
+            .is_some_and(|obstacle| obstacle.last_seen - obstacle.first_seen >= MAX_WAIT)
     }
 
     /// Whether writes wait when the WAL has reached its limit.

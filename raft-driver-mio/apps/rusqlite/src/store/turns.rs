@@ -97,7 +97,10 @@ impl Turns {
     }
 
     pub(super) fn check(&self) -> io::Result<()> {
-        (self.state().failure.clone()).map_or(Ok(()), |failure| Err(io::Error::other(failure)))
+        self.state()
+            .failure
+            .clone()
+            .map_or(Ok(()), |failure| Err(io::Error::other(failure)))
     }
 
     pub(super) fn request_round(&self) {

@@ -178,10 +178,13 @@ impl<P: Procedure> Worker<P> {
                 return Ok(false);
             }
             let pass = checkpoint(&self.file.spare(), "PASSIVE")?;
-            (self.schedule).checkpointed(self.began.elapsed(), pass.moved, pass.frames);
+            self.schedule
+                .checkpointed(self.began.elapsed(), pass.moved, pass.frames);
             // SQLite syncs the file only in the pass that moves the last page, for which the writer waits.
             if number < PASSES {
-                (self.file.database.sync_data())
+                self.file
+                    .database
+                    .sync_data()
                     .inspect_err(|error| self.file.turns.fail(error))?;
             }
         }
@@ -210,7 +213,9 @@ impl<P: Procedure> Worker<P> {
         })?;
         match is_done {
             true => self.schedule.started_over(),
-            false => (self.schedule).waited_in_vain(self.began.elapsed(), sizes, wait),
+            false => self
+                .schedule
+                .waited_in_vain(self.began.elapsed(), sizes, wait),
         }
         Ok(is_done)
     }

@@ -225,13 +225,14 @@ impl Draw<'_, '_> {
             Harm::Partition => self.hit(node, Fault::Partition(node)),
             Harm::Mute => {
                 self.hit(node, Fault::Reconnect)?;
-                (self.others(node).into_iter())
+                self.others(node)
+                    .into_iter()
                     .try_for_each(|other| self.hit(node, Fault::OneWayCut(other)))
             }
             Harm::Stall => self.hit(node, Fault::LaneStall(lane)),
-            Harm::LeaderRestarts => {
-                (self.run).perform(Step::Fault(Target::Leader, Fault::Restart(crash)))
-            }
+            Harm::LeaderRestarts => self
+                .run
+                .perform(Step::Fault(Target::Leader, Fault::Restart(crash))),
             Harm::Transfer => {
                 self.hit(node, Fault::LaneStall(Lane::Apply))?;
                 let to = Some(node).filter(|node| self.run.cluster.leader() != Some(*node));

@@ -28,7 +28,8 @@ impl<P: Default> Rollout<'_, P> {
         let [old, new] = &mut self
             .binaries
             .map(|binary| move |bytes: &[u8]| binary.decodes(bytes));
-        (self.command_widths.compare(bytes, shape, [old, new]))
+        self.command_widths
+            .compare(bytes, shape, [old, new])
             .map_err(|value| narrowed("a command", &value))?;
         let reference = &self.references[Old as usize].content;
         let Some(shape) = reference.shape() else {
@@ -38,16 +39,19 @@ impl<P: Default> Rollout<'_, P> {
         let scratches = self.scratches.each_mut();
         let [old, new] =
             &mut scratches.map(|scratch| move |bytes: &[u8]| scratch.content.import(bytes).is_ok());
-        (self.state_widths.compare(&export, &shape, [old, new]))
+        self.state_widths
+            .compare(&export, &shape, [old, new])
             .map_err(|value| narrowed("the state", &value))
     }
 
     /// Checks the application's invariants, and counts the latest command.
     pub(super) fn review(&mut self) -> Result<(), String> {
         let [old, new] = &mut self.references;
-        (old.content.review(&mut Coverage::default()))
+        old.content
+            .review(&mut Coverage::default())
             .map_err(|error| self.at.breaks_invariant(Old, &error))?;
-        (new.content.review(&mut self.tested.coverage))
+        new.content
+            .review(&mut self.tested.coverage)
             .map_err(|error| self.at.breaks_invariant(New, &error))
     }
 

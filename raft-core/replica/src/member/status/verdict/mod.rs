@@ -179,10 +179,14 @@ impl Voters<'_> {
         if !(lacks_program || report.paused && has(Condition::ProgramDown)) {
             return Vec::new();
         }
-        let witness = (report.witness)
+        let witness = report
+            .witness
             .then(|| format!("the program runs nowhere while node {leader}, a witness, leads"));
         let is_paused = |id: &&NodeId| self.survey.report(**id).is_some_and(|report| report.paused);
-        let paused = (self.voters.iter().filter(is_paused))
+        let paused = self
+            .voters
+            .iter()
+            .filter(is_paused)
             .filter(|id| !self.is_witness(**id) && (**id != leader || !lacks_program))
             .map(|id| format!("node {id} is paused (use Handle::unpause there)"));
         witness.into_iter().chain(paused).collect()
@@ -291,11 +295,15 @@ impl Voters<'_> {
                     .survey
                     .report(**id)
                     .is_some_and(|report| report.may_lead)
-                && (self.survey.member(**id))
+                && self
+                    .survey
+                    .member(**id)
                     .is_none_or(|status| !status.conditions.contains(&Condition::NoProgram))
         };
         let successors = self.voters.iter().filter(is_successor).count();
-        let spare = (self.count(|problem| problem.is_none())).saturating_sub(self.majority());
+        let spare = self
+            .count(|problem| problem.is_none())
+            .saturating_sub(self.majority());
         // The leader also counts the voters that it does not name, and knows the latest membership.
         let assessed = self.survey.log.and_then(|log| log.spare_voters);
         let spare = assessed.map_or(spare, |assessed| assessed.min(spare));

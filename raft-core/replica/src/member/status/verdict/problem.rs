@@ -63,13 +63,15 @@ impl Survey<'_> {
     pub fn problem(&self, id: NodeId) -> Option<HealthProblem> {
         let Some(report) = self.report(id) else {
             return Some(
-                (self.response(id)).map_or(HealthProblem::Silent, |_| HealthProblem::Excluded),
+                self.response(id)
+                    .map_or(HealthProblem::Silent, |_| HealthProblem::Excluded),
             );
         };
         let (member, leader) = (self.member(id), self.leader());
         let has_lost = self.log.is_some_and(|log| log.lost.contains(&id));
-        let trouble =
-            (has_lost.then_some(Cause::EntriesLost)).or(member.and_then(|status| status.trouble));
+        let trouble = has_lost
+            .then_some(Cause::EntriesLost)
+            .or(member.and_then(|status| status.trouble));
         if id == self.node && self.log.is_some_and(|log| log.waits_for.is_some()) {
             return Some(HealthProblem::Waiting);
         } else if self.is_cut_off(id) {

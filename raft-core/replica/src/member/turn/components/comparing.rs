@@ -30,7 +30,11 @@ impl Components {
             return;
         }
         let obstacle = match self.has_state(cx) {
-            true => (self.snapshots.compaction.is_writing()).then_some(Compared::Busy),
+            true => self
+                .snapshots
+                .compaction
+                .is_writing()
+                .then_some(Compared::Busy),
             false => Some(Compared::NoState),
         };
         self.comparisons

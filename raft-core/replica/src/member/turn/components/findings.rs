@@ -20,7 +20,10 @@ impl Components {
             let progress = peer.progress().filter(|_| cx.votes(id) == Some(true));
             let tight_ticks = progress.map_or(0, |progress| {
                 let keeps_up = peer.is_in_touch() && progress.matched >= cx.state().commit();
-                (peer.record().log.tight_ticks).saturating_sub(keeps_up.into())
+                peer.record()
+                    .log
+                    .tight_ticks
+                    .saturating_sub(keeps_up.into())
             });
             let differs = self.comparisons.divergence().should_not_lead(cx, id);
             let record = cx.record(id);

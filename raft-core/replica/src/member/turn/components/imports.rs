@@ -23,7 +23,8 @@ impl Components {
     /// Responds to a follower that needs a snapshot.
     pub(crate) fn offer_snapshot(&mut self, cx: &mut Context, to: NodeId, at_least: LogPosition) {
         if !self.is_checking_export(cx) {
-            (self.snapshots).offer(cx, &mut self.links, &self.space, to, at_least);
+            self.snapshots
+                .offer(cx, &mut self.links, &self.space, to, at_least);
         }
     }
 

@@ -159,7 +159,9 @@ impl Components {
         let awaits_in_vain = self.snapshots.awaits_in_vain(cx);
         let is_admitted = self.snapshots.admit_entries(cx, &self.space, &message)
             && (!self.snapshots.has_state()
-                || (self.space).admit_entries(cx, usage, &message, bytes, awaits_in_vain));
+                || self
+                    .space
+                    .admit_entries(cx, usage, &message, bytes, awaits_in_vain));
         match is_admitted {
             true => cx.receive(from, Message::AppendEntries(message), contents),
             false => send_queues::send_keepalive(cx, from),
@@ -259,7 +261,8 @@ impl Components {
             finished => {
                 let (log, links) = (&mut self.log, &mut self.links);
                 if let Some(new) =
-                    (self.snapshots).job_finished(cx, log, links, &self.space, finished)
+                    self.snapshots
+                        .job_finished(cx, log, links, &self.space, finished)
                 {
                     self.report_snapshot(cx, new);
                 }

@@ -195,7 +195,7 @@ impl Components {
         };
         self.comparisons.complete(cx, &mut status);
         activation::complete(cx, &self.book, &self.applier, &mut status);
-        let mut status = (self.health).complete(cx, &self.book, status);
+        let mut status = self.health.complete(cx, &self.book, status);
         for member in &mut status.members {
             member.trouble = member.trouble.or(self.snapshots.starved.cause(member.id));
         }

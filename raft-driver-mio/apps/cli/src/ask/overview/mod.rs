@@ -78,11 +78,11 @@ fn row(survey: &Survey, findings: &verdict::Survey<'_>, id: NodeId) -> Row {
     let (status, report) = (&survey.status, survey.response(id));
     let peer = status.peers.iter().find(|peer| peer.id == id);
     let is_local = id == status.node_id;
-    let address = (findings
+    let address = findings
         .member(id)
-        .and_then(|member| member.address.clone()))
-    .or(peer.map(|peer| peer.name.clone()))
-    .or(is_local.then(|| status.listen.to_string()));
+        .and_then(|member| member.address.clone())
+        .or(peer.map(|peer| peer.name.clone()))
+        .or(is_local.then(|| status.listen.to_string()));
     let contact = match (report, peer.and_then(|peer| peer.last_received_seconds)) {
         _ if is_local => "this node".to_owned(),
         (Some(_), _) => "now".to_owned(),

@@ -249,7 +249,9 @@ impl Supervisor {
     /// The child may succeed on another host, so this node transfers its leadership, and does not campaign for a while.
     fn back_off(&mut self, ending: &Ending, seen: &Observation) {
         let delay = match seen.never_passed {
-            true => (self.backoff).begin_after_failed_start(seen.now, ending.ran, seen.voters),
+            true => self
+                .backoff
+                .begin_after_failed_start(seen.now, ending.ran, seen.voters),
             false => self.backoff.begin(seen.now, ending.ran),
         };
         let remedy = match ending.cause {

@@ -188,7 +188,9 @@ fn date(field: AnyRef) -> Option<SystemTime> {
         Tag::UtcTime => field
             .decode_as()
             .map(|time: UtcTime| time.to_unix_duration()),
-        _ => (field.decode_as()).map(|time: GeneralizedTime| time.to_unix_duration()),
+        _ => field
+            .decode_as()
+            .map(|time: GeneralizedTime| time.to_unix_duration()),
     };
     Some(UNIX_EPOCH + since_epoch.ok()?)
 }

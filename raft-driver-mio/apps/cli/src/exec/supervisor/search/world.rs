@@ -252,7 +252,10 @@ impl World {
     }
 
     pub(super) fn has_waited_for_orphans(&self) -> bool {
-        !self.is_frozen && (self.patience).is_some_and(|left| left == 0 || self.host.is_empty())
+        !self.is_frozen
+            && self
+                .patience
+                .is_some_and(|left| left == 0 || self.host.is_empty())
     }
 
     pub(super) fn end_wait_for_orphans(&mut self) {
@@ -321,10 +324,9 @@ impl World {
             actions: _,
         } = &self.supervisor;
         discriminant(life).hash(hasher);
-        (life
-            .kept()
-            .map(|(run, cause)| (run.term == self.term, cause)))
-        .hash(hasher);
+        life.kept()
+            .map(|(run, cause)| (run.term == self.term, cause))
+            .hash(hasher);
         match life {
             Life::Stopping { deadline, .. } => self.seconds_until(*deadline).hash(hasher),
             Life::Orphaned { ending, .. } | Life::Survived(ending) => {
