@@ -77,9 +77,10 @@ pub(crate) fn check_loopback(address: &PeerAddress) -> Result<(), SettingsError>
         }
         _ => false,
     };
-    match is_loopback {
-        true => Ok(()),
-        false => Err(SettingsError::PeerWithoutKey(address.to_string())),
+    if is_loopback {
+        Ok(())
+    } else {
+        Err(SettingsError::PeerWithoutKey(address.to_string()))
     }
 }
 

@@ -243,9 +243,10 @@ impl Shared {
 
     pub(crate) fn set_condition(&self, condition: Condition, holds: bool) {
         let conditions = &mut lock(&self.watched).conditions;
-        match holds {
-            true => conditions.insert(condition),
-            false => conditions.remove(&condition),
+        if holds {
+            conditions.insert(condition);
+        } else {
+            conditions.remove(&condition);
         };
     }
 

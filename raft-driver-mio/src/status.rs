@@ -353,9 +353,10 @@ impl From<&Status> for PeerReport {
             term: status.term,
             leader: status.leader,
             active: status.active,
-            lease_remaining_seconds: match status.active {
-                true => status.lease_remaining_seconds,
-                false => 0.0,
+            lease_remaining_seconds: if status.active {
+                status.lease_remaining_seconds
+            } else {
+                0.0
             },
             paused: status.paused,
             fit: status.fit && !has_overdue_program,

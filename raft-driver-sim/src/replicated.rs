@@ -141,9 +141,10 @@ impl CheckFailure {
 
 impl fmt::Display for CheckFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.explanation.contains('\n') {
-            true => write!(f, "{}\n(seed {})", self.explanation, self.seed),
-            false => write!(f, "{} (seed {})", self.explanation, self.seed),
+        if self.explanation.contains('\n') {
+            write!(f, "{}\n(seed {})", self.explanation, self.seed)
+        } else {
+            write!(f, "{} (seed {})", self.explanation, self.seed)
         }
     }
 }

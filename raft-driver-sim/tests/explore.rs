@@ -428,9 +428,12 @@ fn a_violated_property_gives_a_shortest_counterexample_that_ends_with_its_step()
         ),
     ];
     for (bounds, violates, steps) in cases {
-        let report = explore_with(bounds, Options::default(), |step| match violates(step) {
-            true => Err(format!("{} {:?}", step.node, step.after.hard_state())),
-            false => Ok(()),
+        let report = explore_with(bounds, Options::default(), |step| {
+            if violates(step) {
+                Err(format!("{} {:?}", step.node, step.after.hard_state()))
+            } else {
+                Ok(())
+            }
         });
         let trace = report.unwrap().violation.unwrap();
         assert_eq!(trace.replay().unwrap().lines.len(), steps, "{bounds}");
@@ -449,9 +452,10 @@ fn without_symmetry_a_property_may_name_a_node() {
     };
     for node in (0..3).map(NodeId) {
         let report = explore_with(Bounds::plain(3, 1), options, |step| {
-            match step.after.leader() == Some(node) {
-                true => Err("it leads".to_owned()),
-                false => Ok(()),
+            if step.after.leader() == Some(node) {
+                Err("it leads".to_owned())
+            } else {
+                Ok(())
             }
         });
         assert_eq!(report.unwrap().violation.map(|trace| trace.len()), Some(3));

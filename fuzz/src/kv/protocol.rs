@@ -30,9 +30,10 @@ pub fn check(bytes: &[u8]) {
             .try_into()
             .expect("two responses");
         assert_eq!(pong, Response::Text(b"PONG".to_vec()));
-        match bytes.len() <= limits.value {
-            true => assert_eq!(echo, Response::Text(bytes.to_vec())),
-            false => assert!(matches!(echo, Response::Error(_)), "{echo:?}"),
+        if bytes.len() <= limits.value {
+            assert_eq!(echo, Response::Text(bytes.to_vec()))
+        } else {
+            assert!(matches!(echo, Response::Error(_)), "{echo:?}")
         }
     }
 }

@@ -127,9 +127,10 @@ impl Cluster {
             node.disk.cut_power(true);
             // Only `Start::Restart` reports why it refuses a file. A replacement that was interrupted needs `Start::Auto`.
             let has_liar = self.history.has_liar;
-            let start = match node.condition == Condition::Intact || has_liar {
-                true => Start::Restart,
-                false => Start::Auto,
+            let start = if node.condition == Condition::Intact || has_liar {
+                Start::Restart
+            } else {
+                Start::Auto
             };
             match node.open(start, random, self.now) {
                 Ok(parts) => self.history.started(&parts.member),

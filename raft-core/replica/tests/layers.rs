@@ -52,9 +52,10 @@ const LAYERS: &[&[&str]] = &[
 /// The entry of [`LAYERS`] for a path below `member`. It is the first name, unless a folder inside that one has an entry of its own.
 fn part(path: &[&str]) -> String {
     let nested = path[..path.len().min(2)].join("/");
-    match LAYERS.concat().contains(&nested.as_str()) {
-        true => nested,
-        false => path[0].to_owned(),
+    if LAYERS.concat().contains(&nested.as_str()) {
+        nested
+    } else {
+        path[0].to_owned()
     }
 }
 
@@ -191,9 +192,10 @@ fn files(folder: &Path) -> Vec<String> {
         .map(|result| result.unwrap().path())
     {
         let name = path.file_name().unwrap().to_str().unwrap();
-        match path.is_dir() {
-            true => names.extend(files(&path).iter().map(|inner| format!("{name}/{inner}"))),
-            false => names.extend(name.ends_with(".rs").then(|| name.to_owned())),
+        if path.is_dir() {
+            names.extend(files(&path).iter().map(|inner| format!("{name}/{inner}")))
+        } else {
+            names.extend(name.ends_with(".rs").then(|| name.to_owned()))
         }
     }
     names

@@ -105,9 +105,10 @@ impl Service {
             self.last_timeout.max(began).elapsed() > 3 * TIMEOUT
         });
         let time = self.last_timeout.saturating_duration_since(began + TIMEOUT);
-        match has_recovered {
-            true => println!("recovery after {trigger}: {:.1} s", time.as_secs_f64()),
-            false => println!("recovery after {trigger}: none"),
+        if has_recovered {
+            println!("recovery after {trigger}: {:.1} s", time.as_secs_f64())
+        } else {
+            println!("recovery after {trigger}: none")
         }
     }
 }

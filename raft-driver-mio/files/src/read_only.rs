@@ -36,9 +36,10 @@ impl ReadOnlyDir {
         }
         let path = directory.to_owned();
         let dir = Arc::new(ReadOnlyDir { path, lock });
-        match is_file(&state)? {
-            true => Ok(dir),
-            false => Err(StoreError::Absent(state)),
+        if is_file(&state)? {
+            Ok(dir)
+        } else {
+            Err(StoreError::Absent(state))
         }
     }
 }

@@ -236,9 +236,10 @@ impl Dir for ShortReads {
 impl File for ShortReadsFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         let length = buffer.len().min(3);
-        match self.1.fetch_not(Ordering::Relaxed) {
-            true => Err(Errno::INTR.into()),
-            false => self.0.read_at(offset, &mut buffer[..length]),
+        if self.1.fetch_not(Ordering::Relaxed) {
+            Err(Errno::INTR.into())
+        } else {
+            self.0.read_at(offset, &mut buffer[..length])
         }
     }
 

@@ -48,9 +48,10 @@ pub(super) struct Changes {
 impl Changes {
     /// When the next step is due.
     pub(super) fn deadline(&self) -> Duration {
-        match self.queue.is_empty() {
-            true => Duration::MAX,
-            false => self.next_step,
+        if self.queue.is_empty() {
+            Duration::MAX
+        } else {
+            self.next_step
         }
     }
 }

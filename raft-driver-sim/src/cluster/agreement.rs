@@ -69,11 +69,12 @@ impl Agreement {
             return Ok(());
         };
         let own = state.log().and_then(|log| log.term_at(index));
-        match index <= state.last_log().index && own.is_none_or(|own| own == term) {
-            true => Ok(()),
-            false => Err(format!(
+        if index <= state.last_log().index && own.is_none_or(|own| own == term) {
+            Ok(())
+        } else {
+            Err(format!(
                 "node {node} leads without the committed entry {index}"
-            )),
+            ))
         }
     }
 

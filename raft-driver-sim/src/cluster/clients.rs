@@ -90,9 +90,10 @@ impl Clients {
         let yields = cluster.setup.has_timeouts && !self.submitted.is_multiple_of(ORDERED_ONE_IN);
         let now = cluster.local_time(node);
         let member = cluster.member_mut(node).ok_or(Refusal::Stopped)?;
-        let ticket = match yields {
-            true => member.submit(Prepared::new(command)?.yielding(), now)?,
-            false => member.propose(command, now)?,
+        let ticket = if yields {
+            member.submit(Prepared::new(command)?.yielding(), now)?
+        } else {
+            member.propose(command, now)?
         };
         let awaits_version = (S::needs(command) > 1).then_some(Exemption::AwaitsVersion);
         let command = Command {

@@ -48,9 +48,10 @@ impl Content {
         let end = offset + bytes.len();
         extend(&mut self.cached, end);
         self.cached[offset..end].copy_from_slice(bytes);
-        self.dirty = match self.dirty.is_empty() {
-            true => offset..end,
-            false => self.dirty.start.min(offset)..self.dirty.end.max(end),
+        self.dirty = if self.dirty.is_empty() {
+            offset..end
+        } else {
+            self.dirty.start.min(offset)..self.dirty.end.max(end)
         };
         self.flipped.take_if(|(at, _)| (offset..end).contains(at));
         if bytes.iter().any(|byte| *byte != 0) {

@@ -69,9 +69,10 @@ impl Hosts<'_> {
         let text = exit.text();
         let is_mistake = matches!(exit.store_error(), Some(StoreError::Retired(_)))
             || text.contains(OVERWRITTEN);
-        let invariant = match is_mistake {
-            true => Promise::SurvivesMistakes,
-            false => Promise::Runs,
+        let invariant = if is_mistake {
+            Promise::SurvivesMistakes
+        } else {
+            Promise::Runs
         };
         match self.cause_of(node, &exit, &text) {
             Some(cause) => _ = self.exempts(cause, true),

@@ -416,9 +416,10 @@ impl<'a> Hosts<'a> {
                     }
                 ))
             {
-                let input = match self.transport.is_real() {
-                    true => input,
-                    false => self.wires.names.input(input),
+                let input = if self.transport.is_real() {
+                    input
+                } else {
+                    self.wires.names.input(input)
                 };
                 self.note_input_of_copy(NodeId(index as u64), &input);
                 process.handle(input);

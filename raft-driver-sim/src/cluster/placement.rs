@@ -81,9 +81,10 @@ impl Placement {
 impl Hosts<'_> {
     /// What the operator writes for a node: its name, or its current IP address.
     pub(super) fn address_of(&self, node: NodeId) -> String {
-        match self.setup.has_names {
-            true => name(node),
-            false => self.wires.addresses.of(node).to_string(),
+        if self.setup.has_names {
+            name(node)
+        } else {
+            self.wires.addresses.of(node).to_string()
         }
     }
 

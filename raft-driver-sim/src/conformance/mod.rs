@@ -105,9 +105,10 @@ fn differs(what: &'static str, real: &dyn fmt::Debug, specified: &dyn fmt::Debug
 }
 
 fn equal<T: PartialEq + fmt::Debug>(what: &'static str, real: T, specified: T) -> Checked {
-    match real == specified {
-        true => Ok(()),
-        false => Err(differs(what, &real, &specified)),
+    if real == specified {
+        Ok(())
+    } else {
+        Err(differs(what, &real, &specified))
     }
 }
 

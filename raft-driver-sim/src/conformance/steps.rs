@@ -280,9 +280,10 @@ impl Conformance {
                     .map(|replication| replication.progress[slot]);
                 let matched = progress.map_or(LogIndex(0), |progress| progress.matched);
                 let acked = specified.acks(term).sent;
-                match matched <= acked {
-                    true => Ok(()),
-                    false => Err(differs("the follower's match index", &matched, &acked)),
+                if matched <= acked {
+                    Ok(())
+                } else {
+                    Err(differs("the follower's match index", &matched, &acked))
                 }
             }
             _ => Ok(()),

@@ -65,9 +65,10 @@ pub(super) fn repeat_search(tables: &mut Tables) -> Result<Option<Trace>, Explor
     let (mut repeated, mut is_deep) = (0, false);
     while repeated < MAX_REPEATED_TRANSITIONS {
         is_deep = !is_deep;
-        let next = match is_deep {
-            true => states.pop_back(),
-            false => states.pop_front(),
+        let next = if is_deep {
+            states.pop_back()
+        } else {
+            states.pop_front()
         };
         let Some((state, run, steps)) = next else {
             break;

@@ -381,12 +381,13 @@ fn followers(leader: &Leader, raft: &Raft<impl Rng>, log: &Log) -> Vec<Follower>
         let matters = log.exact
             || log.transfers_leadership
             || (matched > commit && matched >= replication.first);
-        match own == Some(slot) {
-            true => Follower::default(),
-            false => Follower {
+        if own == Some(slot) {
+            Follower::default()
+        } else {
+            Follower {
                 matched: if matters { matched } else { Default::default() },
                 next: log.exact.then_some((next, mode)),
-            },
+            }
         }
     };
     let progress = replication.progress.iter();

@@ -315,11 +315,14 @@ impl<'a> Trial<'a> {
         self.note_new_timers();
         let raft = &self.nodes[node];
         let fast = node == self.first || self.faster.contains(&node);
-        let slow = match self.links == Links::all(self.nodes.len()) {
-            _ if fast => 0,
+        let all_links_work = self.links == Links::all(self.nodes.len());
+        let slow = if fast {
+            0
+        } else if all_links_work && wins(&self.nodes, self.first) {
             // If all links work and the fastest node can win, no other node starts an election.
-            true if wins(&self.nodes, self.first) => NEVER,
-            _ => 1,
+            NEVER
+        } else {
+            1
         };
         let turns = match raft.state().role() {
             Role::Follower(follower) if follower.part == Part::LeaderAlive => 1,

@@ -67,9 +67,10 @@ fn install(length: usize, is_decodable: bool) -> Option<u32> {
     cluster.expect_error(former, "another type");
     cluster.partition(&[]);
     cluster.run_for(TIMEOUT).unwrap();
-    match is_decodable {
-        true => assert_eq!(cluster.read(former, TIMEOUT).unwrap().0.len(), length),
-        false => assert!(cluster.error(former).is_some()),
+    if is_decodable {
+        assert_eq!(cluster.read(former, TIMEOUT).unwrap().0.len(), length);
+    } else {
+        assert!(cluster.error(former).is_some());
     }
     DROPPED_BEFORE_DECODING.get()
 }

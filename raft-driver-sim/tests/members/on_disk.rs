@@ -128,9 +128,10 @@ impl Database for List {
         if self.makes(Mistake::Autocommit) {
             self.commit(&BTreeMap::new())?;
         }
-        Ok(match self.makes(Mistake::UsesAddress) {
-            true => Rc::as_ptr(&self.place.0).addr(),
-            false => self.rows.len(),
+        Ok(if self.makes(Mistake::UsesAddress) {
+            Rc::as_ptr(&self.place.0).addr()
+        } else {
+            self.rows.len()
         })
     }
 
@@ -172,9 +173,10 @@ impl Database for List {
             Some(ExportError::Unnoticed) => return Ok(Box::new(|to| to.write_all(GARBAGE))),
             None => {}
         }
-        let tables = match self.makes(Mistake::Unpinned) {
-            true => Arc::clone(&self.place.0.borrow().committed),
-            false => Arc::new(Mutex::new(self.place.get())),
+        let tables = if self.makes(Mistake::Unpinned) {
+            Arc::clone(&self.place.0.borrow().committed)
+        } else {
+            Arc::new(Mutex::new(self.place.get()))
         };
         Ok(Box::new(move |to| {
             to.write_all(&tables.lock().unwrap().rows)

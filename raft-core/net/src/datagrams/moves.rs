@@ -47,9 +47,10 @@ impl Datagrams {
             "stale"
         };
         // A few are normal after each start of a peer.
-        match series < 2 * silence_timeout {
-            true => self.drops.count(reason),
-            false => self.drops.warn(now, reason, Some(from), Some(source), None),
+        if series < 2 * silence_timeout {
+            self.drops.count(reason);
+        } else {
+            self.drops.warn(now, reason, Some(from), Some(source), None);
         }
         if !peer.may_get_response(now) {
             return;

@@ -183,11 +183,11 @@ impl DelayWindow {
         if self.drains(now, sent, round_trip) {
             return;
         }
-        let allowed = match self.has_queue() {
-            true => self.target(),
-            false => self
-                .target()
-                .max(self.tuning.election_timeout / PEAKS_PER_TIMEOUT),
+        let allowed = if self.has_queue() {
+            self.target()
+        } else {
+            self.target()
+                .max(self.tuning.election_timeout / PEAKS_PER_TIMEOUT)
         };
         let wanted = self.bytes_in(self.base + allowed) + INCREASE;
         if wanted > self.limit {

@@ -214,9 +214,10 @@ struct PeerVerifier {
 
 impl PeerVerifier {
     fn check(&self, key: &CertificateDer<'_>) -> Result<(), Error> {
-        match self.keys.iter().any(|known| known == key) {
-            true => Ok(()),
-            false => Err(CertificateError::ApplicationVerificationFailure.into()),
+        if self.keys.iter().any(|known| known == key) {
+            Ok(())
+        } else {
+            Err(CertificateError::ApplicationVerificationFailure.into())
         }
     }
 

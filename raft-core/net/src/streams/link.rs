@@ -235,9 +235,10 @@ impl Link {
     }
 
     pub(super) fn deadline(&mut self) -> Option<Instant> {
-        let timer = match self.may_send {
-            true => self.connection.poll_timeout(),
-            false => self.timer,
+        let timer = if self.may_send {
+            self.connection.poll_timeout()
+        } else {
+            self.timer
         };
         timer.into_iter().chain(self.expiry()).min()
     }

@@ -98,9 +98,10 @@ impl End {
     }
 
     pub(super) fn max_record(&self) -> usize {
-        match self.is_fresh() {
-            true => MAX_RECORD,
-            false => MAX_DATAGRAM,
+        if self.is_fresh() {
+            MAX_RECORD
+        } else {
+            MAX_DATAGRAM
         }
     }
 

@@ -215,9 +215,10 @@ impl Tcp {
                         .attempts
                         .iter_mut()
                         .for_each(|attempt| attempt.next = self.now);
-                    route.wanted_until = match datagrams.sends_to(self.now, peer) {
-                        true => self.now + self.timeout * WANTED_TIMEOUTS,
-                        false => route.wanted_until,
+                    route.wanted_until = if datagrams.sends_to(self.now, peer) {
+                        self.now + self.timeout * WANTED_TIMEOUTS
+                    } else {
+                        route.wanted_until
                     };
                     self.close_matching(|_, end| {
                         end.lane.is_some() && end.peer() == Some(peer) && !end.has_written
@@ -363,9 +364,10 @@ impl Tcp {
                 (end.phase, end.lane) == (Phase::Fresh(peer.id), Some(Lane::Frames))
                     && Some(end.address) == peer.address
             };
-            peer.carrier = match self.ends.iter().any(is_its) {
-                true => Carrier::Tcp,
-                false => Carrier::Udp,
+            peer.carrier = if self.ends.iter().any(is_its) {
+                Carrier::Tcp
+            } else {
+                Carrier::Udp
             };
         }
         debug_assert_eq!(self.check(), Ok(()));
@@ -452,9 +454,10 @@ impl Sink for Router<'_> {
                 route.wanted_until = now + tcp.timeout * WANTED_TIMEOUTS;
             }
         }
-        let lane = match Transport::is_quic(transmit.bytes) {
-            true => Lane::Streams,
-            false => Lane::Frames,
+        let lane = if Transport::is_quic(transmit.bytes) {
+            Lane::Streams
+        } else {
+            Lane::Frames
         };
         let leads_there =
             |end: &&mut End| end.address == transmit.to && end.lane == Some(lane) && end.is_fresh();

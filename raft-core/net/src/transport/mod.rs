@@ -308,9 +308,10 @@ impl Transport {
     /// Encodes an empty frame with the [trial challenge](crate::detour). A response echoes the stale frame that was opened last.
     pub(crate) fn seal_trial(&mut self, to: NodeId, is_response: bool) -> &[u8] {
         let challenge = self.freshness.trial(to, &mut *self.random);
-        let echo = match is_response {
-            true => self.stale_challenge,
-            false => self.freshness.challenges(to).1,
+        let echo = if is_response {
+            self.stale_challenge
+        } else {
+            self.freshness.challenges(to).1
         };
         self.seal_body(to, Content::Nothing, challenge, echo)
     }

@@ -40,9 +40,10 @@ impl Default for ResultLimit {
 impl ResultLimit {
     /// How many commands may be in flight. It is at least one.
     pub(super) fn commands(&self, is_for_database: bool) -> usize {
-        let ceiling = match is_for_database {
-            true => self.budget / LEAST_SHARE_IN_DATABASE,
-            false => self.budget / LEAST_SHARE,
+        let ceiling = if is_for_database {
+            self.budget / LEAST_SHARE_IN_DATABASE
+        } else {
+            self.budget / LEAST_SHARE
         };
         let earned = INITIAL_COMMANDS.max(ceiling.min(GROWTH * self.proven));
         (self.budget / self.size).clamp(1, earned)

@@ -35,9 +35,10 @@ fn read_members(dir: &dyn Dir, name: &str) -> BTreeSet<NodeId> {
     let bytes = dir.open(name).and_then(read).unwrap_or_default();
     let ids = bytes.as_chunks().0.iter();
     let members = ids.map(|id| NodeId(u64::from_le_bytes(*id))).collect();
-    match encode(&members) == bytes {
-        true => members,
-        false => BTreeSet::new(),
+    if encode(&members) == bytes {
+        members
+    } else {
+        BTreeSet::new()
     }
 }
 

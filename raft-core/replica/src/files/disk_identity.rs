@@ -180,10 +180,11 @@ impl DiskIdentity {
         let rank = DiskRank::new(self.disk_id().0);
         let mut bootstrap = BootstrapRecord::default();
         let mut former = self.former_cluster_ids.clone();
-        match self.is_unfinished() {
+        if self.is_unfinished() {
             // The log may already have lost some of the other members.
-            true => bootstrap.clone_from(&self.bootstrap),
-            false => former.insert(0, self.effective_cluster_id()),
+            bootstrap.clone_from(&self.bootstrap);
+        } else {
+            former.insert(0, self.effective_cluster_id());
         }
         let vacant = others.iter().map(|other| (*other, DiskRank::default()));
         bootstrap.0.extend(vacant.chain([(id, rank)]));

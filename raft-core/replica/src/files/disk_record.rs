@@ -139,9 +139,10 @@ impl DiskRecord {
 
     /// What to store with this record in the file `name`.
     fn birth(&self, dir: &dyn Dir, name: &str) -> Birth {
-        match self.is_copy {
-            true => Birth::InCopy,
-            false => Birth::of(dir, name),
+        if self.is_copy {
+            Birth::InCopy
+        } else {
+            Birth::of(dir, name)
         }
     }
 

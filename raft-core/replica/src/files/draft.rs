@@ -54,9 +54,10 @@ impl Medium for Draft<'_> {
         };
         let mut header = vec![0; self.header.len()];
         reader.read_exact(&mut header)?;
-        match header == self.header {
-            true => Ok(Box::new(reader)),
-            false => Err(io::Error::other("its header has changed")),
+        if header == self.header {
+            Ok(Box::new(reader))
+        } else {
+            Err(io::Error::other("its header has changed"))
         }
     }
 }

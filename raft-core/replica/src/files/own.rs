@@ -51,8 +51,9 @@ pub(crate) fn foreign_namesake(dir: &dyn Dir) -> io::Result<Option<String>> {
         let start = dir.open(name).and_then(|file| read_part(file, 0, length));
         start.is_ok_and(|start| start == MAGIC_PREFIX)
     };
-    Ok(match names.iter().any(has_magic) {
-        true => None,
-        false => names.pop(),
+    Ok(if names.iter().any(has_magic) {
+        None
+    } else {
+        names.pop()
     })
 }

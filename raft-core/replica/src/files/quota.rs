@@ -199,14 +199,15 @@ impl QuotaDir {
     pub(crate) fn probe(&self, bytes: u64) -> io::Result<()> {
         let (Shared { dir, spares, .. }, margins) = (&*self.0, self.0.margins);
         let (has_limit, reported) = (self.has_limit(), dir.free()?);
-        let goal = match has_limit {
-            true => self
-                .free()?
+        let goal = if has_limit {
+            self.free()?
                 .saturating_add(margins.ample)
-                .min(reported.saturating_sub(margins.floor)),
+                .min(reported.saturating_sub(margins.floor))
+        } else if reported <= margins.ample {
             // The policy knows of a visible shortage, and a precaution must not make it worse.
-            false if reported <= margins.ample => return Ok(()),
-            false => bytes.min((reported - margins.ample) / 2),
+            return Ok(());
+        } else {
+            bytes.min((reported - margins.ample) / 2)
         };
         // The inodes of the spare files are no sign that the shortage has ended.
         let mut stock = spares.stock();
@@ -223,10 +224,11 @@ impl QuotaDir {
         let step = margins.floor.max(goal.div_ceil(PROBE_STEPS)).max(1);
         let grown = (1..=goal.div_ceil(step)).try_for_each(|count| {
             let length = goal.min(count * step);
-            match has_limit {
-                true => grow(&*file, length),
+            if has_limit {
+                grow(&*file, length)
+            } else {
                 // A precaution is not worth writing that much.
-                false => file.allocate(length),
+                file.allocate(length)
             }
         });
         let left = held + file.length().unwrap_or(0);
@@ -333,9 +335,10 @@ impl File for QuotaFile {
             let missing = end.saturating_sub(self.file.length().unwrap_or(offset));
             let needed = missing + margins.floor;
             if needed == 0 || self.dir.is_hidden(missing) || !stock.give(needed) {
-                return match self.dir.write_failed(stock, missing, &error) >= needed {
-                    true => write(),
-                    false => Err(error),
+                return if self.dir.write_failed(stock, missing, &error) >= needed {
+                    write()
+                } else {
+                    Err(error)
                 };
             }
         }

@@ -427,9 +427,10 @@ impl<F: Files> DiskLog<F> {
                 return Ok(true);
             }
             limit -= 1;
-            match is_damaged {
-                true => self.files.set_aside(number)?,
-                false => self.files.remove(number)?,
+            if is_damaged {
+                self.files.set_aside(number)?;
+            } else {
+                self.files.remove(number)?;
             }
             self.segments.remove_first();
             self.extents.segment_removed(number);

@@ -48,9 +48,10 @@ impl MemoryFiles {
     }
 
     fn check_free_space(&self) -> io::Result<()> {
-        match self.is_full {
-            true => Err(io::ErrorKind::StorageFull.into()),
-            false => Ok(()),
+        if self.is_full {
+            Err(io::ErrorKind::StorageFull.into())
+        } else {
+            Ok(())
         }
     }
 }

@@ -314,9 +314,10 @@ impl<'a, T> Recovery<'a, T> {
         members: Membership,
     ) -> Option<Outline<T>> {
         let mut entries = self.entries.take_if(|runs| runs.after <= base.index)?;
-        match entries.continue_after(base) {
-            true => entries.delete(base.index),
-            false => entries = Runs::after(base.index),
+        if entries.continue_after(base) {
+            entries.delete(base.index);
+        } else {
+            entries = Runs::after(base.index);
         }
         Some(Outline {
             base,

@@ -363,9 +363,10 @@ impl<S: Storage> Inline<S> {
     pub fn time(&self) -> Duration {
         let (term, time) = self.time;
         let replica = self.machine.replica();
-        match term >= replica.applied().term {
-            true => time.max(replica.time()),
-            false => replica.time(),
+        if term >= replica.applied().term {
+            time.max(replica.time())
+        } else {
+            replica.time()
         }
     }
 

@@ -141,9 +141,10 @@ impl Links {
         is_optional: impl Fn(&Context, NodeId) -> bool,
     ) {
         self.0.retain(|peer, link| {
-            link.unused = match !link.has_sent_snapshot && is_optional(cx, *peer) {
-                true => link.unused + 1,
-                false => 0,
+            link.unused = if !link.has_sent_snapshot && is_optional(cx, *peer) {
+                link.unused + 1
+            } else {
+                0
             };
             let stays = link.unused < UNUSED_LINK_TIMEOUTS;
             if !stays {

@@ -63,9 +63,10 @@ impl<A: Clone + Serialize + DeserializeOwned> AppliedState<A> {
         let Some(head) = records.remove(&HEAD) else {
             let error = "the database has lost a part of its progress: move it away, and the node rebuilds it from another member; \
                 keep it if no other member has a database";
-            return match records.is_empty() {
-                true => Ok(None),
-                false => Err(io::Error::new(io::ErrorKind::InvalidData, error)),
+            return if records.is_empty() {
+                Ok(None)
+            } else {
+                Err(io::Error::new(io::ErrorKind::InvalidData, error))
             };
         };
         let mut progress = Self::read::<S>(&*head)?;

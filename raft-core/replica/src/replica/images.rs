@@ -92,9 +92,10 @@ impl<S: Storage> Replica<S> {
         }
         // Defer the error, so that a result that cannot be serialized fails only this image and does not stop the member.
         let progress = progress.write();
-        let method = match self.is_database() {
-            true => Method::Export,
-            false => Method::Image,
+        let method = if self.is_database() {
+            Method::Export
+        } else {
+            Method::Image
         };
         let state = self.call(method, S::image)?;
         Ok(Box::new(move |to| {

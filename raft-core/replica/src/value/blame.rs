@@ -74,8 +74,9 @@ fn describe(mut fields: Vec<Seen>, read: Result<Vec<Seen>, String>) -> String {
 
 fn with_names(cause: String, fields: Vec<Seen>) -> String {
     let names: Vec<_> = fields.into_iter().map(|seen| seen.name).collect();
-    match names.is_empty() {
-        true => cause,
-        false => format!("{cause}; look at `{}`", names.join("`, `")),
+    if names.is_empty() {
+        cause
+    } else {
+        format!("{cause}; look at `{}`", names.join("`, `"))
     }
 }

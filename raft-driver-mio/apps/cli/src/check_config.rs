@@ -106,9 +106,10 @@ fn check_node(node: Option<u64>) -> Result<String, String> {
         }
     }
     let credential = values.key_file.take_if(|path| requires_systemd(path));
-    let mut settings = match options.store.requires_systemd() {
-        true => options.settings_without_store_files()?,
-        false => options.settings()?,
+    let mut settings = if options.store.requires_systemd() {
+        options.settings_without_store_files()?
+    } else {
+        options.settings()?
     };
     settings.insecure |= credential.is_some();
     let config = settings.validate().map_err(StartError::Settings);

@@ -42,9 +42,10 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
-    let written = match args.password {
-        true => Keyring::write_new_password(&args.file),
-        false => Keyring::write_new_with_id(&args.file, args.id),
+    let written = if args.password {
+        Keyring::write_new_password(&args.file)
+    } else {
+        Keyring::write_new_with_id(&args.file, args.id)
     };
     match written {
         Ok(()) => ExitCode::SUCCESS,

@@ -97,9 +97,10 @@ fn start_and_wait() -> Result<(), Refusal> {
     let mut settings = args.options.settings()?;
     settings.stop_timeout = programs.as_ref().map(hooks::HookOptions::stop_timeout);
     let notifier = Notifier::new(&settings);
-    let if_missing = match args.exit {
-        true => IfMissing::Fail,
-        false => IfMissing::Wait(&mut signals),
+    let if_missing = if args.exit {
+        IfMissing::Fail
+    } else {
+        IfMissing::Wait(&mut signals)
     };
     // What a hook has set up, such as a virtual address, outlives this process.
     #[cfg(target_os = "linux")]

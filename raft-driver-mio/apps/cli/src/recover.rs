@@ -111,9 +111,10 @@ fn confirm_and_recover(args: &Args) -> Result<u8, Failure> {
         }
         args.yes || confirms()
     };
-    let recovered = match args.rehearsal {
-        true => rehearse_recovery(&state_dir, confirm),
-        false => recover(&state_dir, confirm),
+    let recovered = if args.rehearsal {
+        rehearse_recovery(&state_dir, confirm)
+    } else {
+        recover(&state_dir, confirm)
     };
     if !recovered.map_err(failure)? {
         return Err(Failure::new("nothing has changed".to_owned(), NO));
@@ -172,19 +173,21 @@ fn describe(survivor: &Survivor, is_rehearsal: bool) -> String {
         ..
     } = survivor;
     let list: Vec<_> = others.iter().map(NodeId::to_string).collect();
-    let others = match list.is_empty() {
-        true => "none".to_owned(),
-        false => list.join(", "),
+    let others = if list.is_empty() {
+        "none".to_owned()
+    } else {
+        list.join(", ")
     };
-    let consequences = match is_rehearsal {
-        true => format!(
+    let consequences = if is_rehearsal {
+        format!(
             "\
 This directory becomes the only member of a rehearsal, and cannot return to
 {cluster}, so it must be a copy. The real members keep running: {others}
 Start it with another key, so that the two clusters cannot hear each other.
 "
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "\
 Later entries that only other members have will be lost.
 These members will be removed: {others}
@@ -194,7 +197,7 @@ has a new address, or if they have removed or replaced it, both clusters keep
 running, and report each other once they are in contact.
 If this is a copy for a rehearsal or a test cluster, answer no, and add --rehearsal.
 "
-        ),
+        )
     };
     format!(
         "This is node {id} of {cluster}. Its log ends with entry {} of term {}.\n{consequences}",

@@ -71,18 +71,20 @@ pub(crate) fn run(args: Args) -> ExitCode {
 }
 
 fn file(path: &Path) -> io::Result<String> {
-    let mut input: Box<dyn Read> = match backup::is_standard_input(path)? {
-        true => Box::new(io::stdin()),
-        false => Box::new(File::open(path)?),
+    let mut input: Box<dyn Read> = if backup::is_standard_input(path)? {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(path)?)
     };
     let mut first = Vec::new();
     let length = IMAGE_PREFIX.len() as u64;
     input.by_ref().take(length).read_to_end(&mut first)?;
     let input = BufReader::new(first.as_slice().chain(input));
-    let content = match first == IMAGE_PREFIX {
-        true => image(input).map(|()| "an application's state".to_owned()),
-        false => backup::check(input)
-            .map(|(keys, _)| format!("{keys} key{}", if keys == 1 { "" } else { "s" })),
+    let content = if first == IMAGE_PREFIX {
+        image(input).map(|()| "an application's state".to_owned())
+    } else {
+        backup::check(input)
+            .map(|(keys, _)| format!("{keys} key{}", if keys == 1 { "" } else { "s" }))
     };
     Ok(format!("{}: intact backup of {}", path.display(), content?))
 }

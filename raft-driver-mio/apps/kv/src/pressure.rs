@@ -116,9 +116,10 @@ impl MemoryGuard {
             self.baseline = resident;
         }
         let allowed = limit.saturating_sub(self.baseline) / 100 * RETAINED_PERCENT;
-        self.severity = Some(match resident > self.baseline + allowed {
-            true => Severity::Retaining,
-            false => Severity::Short,
+        self.severity = Some(if resident > self.baseline + allowed {
+            Severity::Retaining
+        } else {
+            Severity::Short
         });
         MIN_CHECK_INTERVAL
     }

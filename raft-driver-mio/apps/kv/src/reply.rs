@@ -110,9 +110,10 @@ impl Reply {
                 items.iter().for_each(|item| item.write(version, output));
             }
             Reply::Map(pairs) => {
-                let (kind, length) = match is_new {
-                    true => (b'%', pairs.len()),
-                    false => (b'*', 2 * pairs.len()),
+                let (kind, length) = if is_new {
+                    (b'%', pairs.len())
+                } else {
+                    (b'*', 2 * pairs.len())
                 };
                 write_number(output, kind, length as i64);
                 for (name, item) in pairs {

@@ -53,9 +53,10 @@ fn check_length(db: &Connection, copy: &Path) -> Result<(), Error> {
     db.query_row("PRAGMA wal_checkpoint", [], |_| Ok(()))?;
     let sql = "SELECT max(page_count, 1) * page_size FROM pragma_page_count, pragma_page_size";
     let expected: i64 = db.query_row(sql, [], |row| row.get(0))?;
-    match (1..expected as u64).contains(&copy.metadata()?.len()) {
-        true => refuse("this file is incomplete: use another copy"),
-        false => Ok(()),
+    if (1..expected as u64).contains(&copy.metadata()?.len()) {
+        refuse("this file is incomplete: use another copy")
+    } else {
+        Ok(())
     }
 }
 
@@ -114,11 +115,10 @@ fn copy_unchanged(file: &Path, copy: &Path) -> Result<(), Error> {
             &mut files::create(&files::with_suffix(copy, suffix))?,
         )?;
     }
-    match before == parts.each_ref().map(stamp) {
-        true => Ok(()),
-        false => {
-            refuse("the file has changed while it was copied: stop the program that writes to it")
-        }
+    if before == parts.each_ref().map(stamp) {
+        Ok(())
+    } else {
+        refuse("the file has changed while it was copied: stop the program that writes to it")
     }
 }
 

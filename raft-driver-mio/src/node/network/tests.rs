@@ -220,9 +220,10 @@ fn follow(node: &mut Node, done: &AtomicBool) {
 
 /// Waits as the loop of a node does.
 fn wait(node: &mut Node, until: Option<Instant>) {
-    let mut timeout = match node.network.has_more(true) {
-        true => Duration::ZERO,
-        false => node.network.endpoint.deadline().saturating_sub(now()),
+    let mut timeout = if node.network.has_more(true) {
+        Duration::ZERO
+    } else {
+        node.network.endpoint.deadline().saturating_sub(now())
     };
     if let Some(until) = until {
         timeout = timeout.min(until.saturating_duration_since(Instant::now()));

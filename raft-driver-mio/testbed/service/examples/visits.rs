@@ -68,9 +68,10 @@ async fn count(State(node): State<Node>, Path(page): Path<String>) -> Response {
 }
 
 async fn readiness(State(node): State<Node>) -> StatusCode {
-    match node.latest().is_ready() {
-        true => StatusCode::OK,
-        false => StatusCode::SERVICE_UNAVAILABLE,
+    if node.latest().is_ready() {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
     }
 }
 

@@ -124,17 +124,19 @@ fn record(arguments: &Arguments) -> Result<(Recording, core::ops::Range<u64>), S
     }
     let seed = arguments.seed.unwrap_or(1);
     let (mut recording, command) = if let Some(id) = &source.row {
-        let (protocol, plain) = match arguments.plain {
-            true => (Protocol::Plain, " --plain"),
-            false => (Protocol::Standard, ""),
+        let (protocol, plain) = if arguments.plain {
+            (Protocol::Plain, " --plain")
+        } else {
+            (Protocol::Standard, "")
         };
         let row = BadNetwork::find(id).map_err(|error| error.to_string())?;
         let command = format!("--row {} --seed {seed}{plain}", row.id);
         (row.record(protocol, seed), command)
     } else if let Some(test) = source.lab3a {
-        let network = match arguments.unreliable {
-            true => Network::Unreliable,
-            false => Network::Reliable,
+        let network = if arguments.unreliable {
+            Network::Unreliable
+        } else {
+            Network::Reliable
         };
         let lab = Lab {
             network,

@@ -58,9 +58,12 @@ const FAULTS: [Draw; 16] = [
     },
     |_, _, _| Fault::Node(Nodes::All, NodeFault::ResendTransfer),
     |random, settings, _| Fault::Node(some_nodes(random, settings), NodeFault::Suspect),
-    |random, _, node| match random.chance(HALF) {
-        true => NodeFault::ForbidCampaigns.of(node),
-        false => Fault::Node(Nodes::All, NodeFault::AllowCampaigns),
+    |random, _, node| {
+        if random.chance(HALF) {
+            NodeFault::ForbidCampaigns.of(node)
+        } else {
+            Fault::Node(Nodes::All, NodeFault::AllowCampaigns)
+        }
     },
     |random, _, node| clock(random.between(990_000, 1_010_000)).of(node),
     |random, _, node| clock(random.below(4_000_000)).of(node),
@@ -91,9 +94,10 @@ const LOG_FAULTS: [Draw; 3] = [
 
 /// The nodes that receive a request. Usually that is the leader, but sometimes it is every node, which includes deposed leaders.
 fn asked(random: &mut Random) -> Nodes {
-    match random.chance(Chance::percent(70)) {
-        true => Nodes::Leader,
-        false => Nodes::All,
+    if random.chance(Chance::percent(70)) {
+        Nodes::Leader
+    } else {
+        Nodes::All
     }
 }
 

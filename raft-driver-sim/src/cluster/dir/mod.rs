@@ -112,9 +112,10 @@ impl Volume {
     }
 
     fn reported_free(&self) -> u64 {
-        let capacity = match self.is_capacity_hidden {
-            true => u64::MAX,
-            false => self.capacity,
+        let capacity = if self.is_capacity_hidden {
+            u64::MAX
+        } else {
+            self.capacity
         };
         let free = capacity.saturating_sub(self.used());
         free.min(self.spare.unwrap_or(u64::MAX))
@@ -127,9 +128,10 @@ impl Volume {
 
     /// The error for a file that cannot grow.
     fn overflow(&self) -> io::Error {
-        match self.free() < self.reported_free() {
-            true => self.shortage(ErrorKind::QuotaExceeded),
-            false => self.shortage(ErrorKind::StorageFull),
+        if self.free() < self.reported_free() {
+            self.shortage(ErrorKind::QuotaExceeded)
+        } else {
+            self.shortage(ErrorKind::StorageFull)
         }
     }
 

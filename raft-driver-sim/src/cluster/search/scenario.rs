@@ -31,11 +31,12 @@ pub(super) struct Scenario {
 
 impl Scenario {
     pub(super) fn kind(&self) -> Kind {
-        match self.has_database {
-            true => Kind::Database {
+        if self.has_database {
+            Kind::Database {
                 has_size_hint: true,
-            },
-            false => Kind::InMemory(self.release),
+            }
+        } else {
+            Kind::InMemory(self.release)
         }
     }
 
@@ -58,9 +59,10 @@ impl Scenario {
         setup.has_names = self.has_addresses;
         setup.carriers = self.carriers;
         setup.uplinks = self.uplinks;
-        match self.has_addresses {
-            true => setup.on_wire(2),
-            false => setup,
+        if self.has_addresses {
+            setup.on_wire(2)
+        } else {
+            setup
         }
     }
 }

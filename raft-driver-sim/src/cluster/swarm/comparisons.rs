@@ -198,9 +198,10 @@ impl Run<'_> {
                 let server = run.server_for(node);
                 run.clients.have_responded.remove(&server);
             }
-            match run.has_responded(node, write) {
-                true => pending.map(|id| format!("node {id} has not applied {write:?}")),
-                false => Some(format!("node {node} does not complete {write:?}")),
+            if run.has_responded(node, write) {
+                pending.map(|id| format!("node {id} has not applied {write:?}"))
+            } else {
+                Some(format!("node {node} does not complete {write:?}"))
             }
         })
     }

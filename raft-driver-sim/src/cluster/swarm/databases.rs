@@ -85,11 +85,14 @@ impl Run<'_> {
                 deleted
             }
             DatabaseFault::RestoreCopy => self.databases.copies[&node].as_copy(),
-            DatabaseFault::WipeDirectory(other) if other == node => match self.disks.is_empty() {
-                // A cluster without an id has recorded no disks, so nothing can prove where the database comes from.
-                true => stored(self, node).as_copy(),
-                false => stored(self, node),
-            },
+            DatabaseFault::WipeDirectory(other) if other == node => {
+                if self.disks.is_empty() {
+                    // A cluster without an id has recorded no disks, so nothing can prove where the database comes from.
+                    stored(self, node).as_copy()
+                } else {
+                    stored(self, node)
+                }
+            }
             DatabaseFault::Foreign(other) | DatabaseFault::WipeDirectory(other) => {
                 stored(self, other).with_other_rows(Origin::ThisCluster)
             }

@@ -40,13 +40,13 @@ impl Run<'_> {
     /// members, and a read replica that a recovery has made a voter.
     pub(super) fn shorten_lists(&mut self, owners: u64) -> Result<(), Failure> {
         let voters = &self.operator.voters;
-        let listed: BTreeSet<_> = match self.plan.scales {
-            true => self
-                .node_ids()
+        let listed: BTreeSet<_> = if self.plan.scales {
+            self.node_ids()
                 .take(self.plan.initial_members)
                 .chain(voters.iter().copied().filter(|id| !self.is_extra(*id)))
-                .collect(),
-            false => voters.iter().copied().take(voters.len() / 2 + 1).collect(),
+                .collect()
+        } else {
+            voters.iter().copied().take(voters.len() / 2 + 1).collect()
         };
         let mut members = self.operator.established();
         members.retain(|id| owners >> id.0 & 1 == 1);

@@ -360,17 +360,19 @@ impl Plan {
             has_key: self.has_key,
             carriers: self.carriers,
             behind_nat: self.behind_nat.map(NodeId),
-            uplinks: match self.shares_uplinks {
-                true => Uplinks::Shared(peers * self.bandwidth()),
-                false => Uplinks::Separate,
+            uplinks: if self.shares_uplinks {
+                Uplinks::Shared(peers * self.bandwidth())
+            } else {
+                Uplinks::Separate
             },
             reorders: self.reorders,
             send_buffer: self.has_neighbours.then_some(SEND_BUFFER),
             ..Setup::default()
         };
-        match self.real_transport {
-            true => setup.on_wire(STRAYS),
-            false => setup,
+        if self.real_transport {
+            setup.on_wire(STRAYS)
+        } else {
+            setup
         }
     }
 
@@ -387,9 +389,10 @@ impl Plan {
 
     /// The smallest reserve of any member.
     pub(super) fn least_reserve(&self) -> u64 {
-        match self.unequal_settings {
-            true => smaller_log(self.limits().segment()),
-            false => self.limits().segment(),
+        if self.unequal_settings {
+            smaller_log(self.limits().segment())
+        } else {
+            self.limits().segment()
         }
     }
 
@@ -404,9 +407,10 @@ impl Plan {
 
     pub(super) fn kind(&self, node: NodeId) -> Kind {
         let has_size_hint = !self.hides_size;
-        match self.has_database(node) {
-            true => Kind::Database { has_size_hint },
-            false => Kind::InMemory(self.release),
+        if self.has_database(node) {
+            Kind::Database { has_size_hint }
+        } else {
+            Kind::InMemory(self.release)
         }
     }
 
@@ -440,9 +444,10 @@ impl Plan {
             Disks::Ample => 1 << 17,
             Disks::Small | Disks::TooSmall => self.limits().segment() / 2,
         };
-        let link = match self.shares_uplinks {
-            true => self.bandwidth() * self.election_timeout_ms / 1_000,
-            false => self.link(),
+        let link = if self.shares_uplinks {
+            self.bandwidth() * self.election_timeout_ms / 1_000
+        } else {
+            self.link()
         };
         (link * self.large_write_timeouts).min(largest)
     }

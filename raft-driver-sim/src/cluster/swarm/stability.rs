@@ -131,9 +131,10 @@ impl Run<'_> {
         let how = self
             .dice
             .pick(&[Restart::Refuses, Restart::AcceptsAndCloses]);
-        let nodes = match self.dice.one_in(2) {
-            true => vec![leader],
-            false => self.machines(),
+        let nodes = if self.dice.one_in(2) {
+            vec![leader]
+        } else {
+            self.machines()
         };
         self.note(format!(
             "the proxies of {nodes:?} restart for {time:?}: {how:?}"

@@ -42,12 +42,11 @@ impl Run<'_> {
     /// A host that a second machine stands in for, or that some nodes look for elsewhere, is a case of [`hosts`](super::hosts).
     pub(super) fn may_attach(&self, node: NodeId, number: u64) -> bool {
         let operator = &self.operator;
-        let is_host = match operator.removed.contains(&node) {
-            true => !self.plan.scales,
-            false => {
-                operator.established().contains(&node)
-                    && (!self.plan.heals() || self.may_lose_disk(node))
-            }
+        let is_host = if operator.removed.contains(&node) {
+            !self.plan.scales
+        } else {
+            operator.established().contains(&node)
+                && (!self.plan.heals() || self.may_lose_disk(node))
         };
         is_host
             && number < self.cluster.kept().len() as u64
@@ -93,9 +92,10 @@ impl Run<'_> {
         self.phase = Phase::Faults;
         self.minority = Default::default();
         // A removed node may have run on a copy that was as recent as its own directory, which is then the old one.
-        match self.operator.removed.contains(&node) {
-            true => self.dispose_of_removed(node),
-            false => self.start(node),
+        if self.operator.removed.contains(&node) {
+            self.dispose_of_removed(node);
+        } else {
+            self.start(node);
         }
         Ok(())
     }

@@ -154,9 +154,10 @@ impl Connections {
     fn release(&mut self, side: Side, is_announced: bool) {
         let Some(half) = self.half(side) else { return };
         (half.is_held, half.name) = (false, None);
-        match is_announced && half.is_established {
-            true => half.unsent.push_back(Segment::Reset),
-            false => half.unsent.clear(),
+        if is_announced && half.is_established {
+            half.unsent.push_back(Segment::Reset);
+        } else {
+            half.unsent.clear();
         }
         if self.all[&side.0].halves.iter().all(|half| !half.is_held) {
             self.all.remove(&side.0);

@@ -231,9 +231,10 @@ impl<P: Default, S: Storage> Process for Running<'_, P, S> {
     }
 
     fn save(&mut self) -> Result<(), String> {
-        match self.replica.has_unsaved_commands() {
-            true => attempt(|| self.replica.save().map(drop)),
-            false => Ok(()),
+        if self.replica.has_unsaved_commands() {
+            attempt(|| self.replica.save().map(drop))
+        } else {
+            Ok(())
         }
     }
 

@@ -203,9 +203,10 @@ impl Situation {
             error => return format!("{side} fails to apply {command}: {error}"),
         };
         let needed = self.versions[1].max(self.versions[0] + 1);
-        let raise = match self.versions[1] < needed {
-            true => format!("raise VERSION to {needed}, and "),
-            false => String::new(),
+        let raise = if self.versions[1] < needed {
+            format!("raise VERSION to {needed}, and ")
+        } else {
+            String::new()
         };
         let too_early = format!(
             "the variant, field or value is new: {raise}return {needed} for it from `needs`; if it is only the default of a new field, \
@@ -265,8 +266,8 @@ impl Situation {
             );
         };
         let (place, [computed, loaded]) = (difference.place(), &difference.values);
-        match difference.is_new_field {
-            true => format!(
+        if difference.is_new_field {
+            format!(
                 "{command} makes {place} {computed} before the activation, but the old binary loses that field, and it is {loaded} \
                  after loading its snapshot: {}",
                 candidates(&[
@@ -274,12 +275,13 @@ impl Situation {
                     "a new object begins with another value than serde's default: use the same one, with #[serde(default = \"function\")]",
                     RENAMED,
                 ])
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "{command} has another effect than before: {place} is {computed} if the new binary applies it, and {loaded} if the \
                  old one does: {}",
                 self.changed("effect", "the new binary loads that value differently: keep its type and its serde attributes")
-            ),
+            )
         }
     }
 
@@ -337,12 +339,13 @@ impl Situation {
 
     /// A replica differs from one of the same binary that has run without interruption.
     pub(super) fn replica_differs(&self, side: Side, origin: &str, detail: &str) -> String {
-        let remedy = match self.is_database {
-            true => format!(
+        let remedy = if self.is_database {
+            format!(
                 "{NOT_DETERMINISTIC}\n- the schema has changed: {KEEP_SCHEMA}, {}",
                 self.once_active()
-            ),
-            false => NOT_DETERMINISTIC.to_owned(),
+            )
+        } else {
+            NOT_DETERMINISTIC.to_owned()
         };
         format!(
             "{side} has {detail} {origin} than on another node, as seen after {}: {remedy}",

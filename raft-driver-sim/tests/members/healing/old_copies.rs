@@ -186,13 +186,12 @@ fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
         pass(&mut hosts, 8);
         (0..writes).for_each(|_| _ = write(&mut hosts, B));
         let log = contents(hosts.disk(A), "log/");
-        match drops_handshakes {
-            true => {
-                hosts.admin(C, Admin::Transfer(Some(B)));
-                pass(&mut hosts, 4);
-                hosts.partition(&[]);
-            }
-            false => hosts.start(A),
+        if drops_handshakes {
+            hosts.admin(C, Admin::Transfer(Some(B)));
+            pass(&mut hosts, 4);
+            hosts.partition(&[]);
+        } else {
+            hosts.start(A);
         }
         stops(&mut hosts, A, "may hold the only copy");
         hosts.set_drops_hellos(A, false);

@@ -111,9 +111,10 @@ fn an_interrupted_recovery_refuses_to_start_and_can_be_repeated() {
         if recover(disk.clone(), random, Duration::ZERO, |_| true).is_ok() {
             hosts.disk(C).end_faults();
             // A few calls may fail without any harm.
-            match calls < 40 {
-                true => continue,
-                false => break,
+            if calls < 40 {
+                continue;
+            } else {
+                break;
             }
         }
         hosts.crash(C, Crash::PowerCut);

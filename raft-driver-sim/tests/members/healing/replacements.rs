@@ -64,9 +64,10 @@ fn a_second_wipe_or_a_new_leader_at_any_step_ends_with_three_voters() {
         for step in &[None, Some(false), Some(true)][..steps] {
             until(&mut hosts, 15, |cluster| votes(cluster, B, C) == *step);
         }
-        match wipes {
-            true => _ = wipe(&mut hosts, C, Start::Auto),
-            false => restart(&mut hosts, A, Start::Auto),
+        if wipes {
+            _ = wipe(&mut hosts, C, Start::Auto);
+        } else {
+            restart(&mut hosts, A, Start::Auto);
         }
         assert_eq!(write(&mut hosts, B), 2);
         until(&mut hosts, 30, |cluster| is_ready(cluster, C));

@@ -122,9 +122,10 @@ fn a_small_replacement_is_admitted_when_it_has_grown_or_the_state_has_shrunk_in_
     for grows in [true, false] {
         let mut hosts = with_state();
         boot_without_volume(&mut hosts);
-        match grows {
-            true => hosts.disk(C).set_capacity(DISK),
-            false => _ = hosts.call(A, &Write::clear(), T).unwrap().unwrap(),
+        if grows {
+            hosts.disk(C).set_capacity(DISK);
+        } else {
+            _ = hosts.call(A, &Write::clear(), T).unwrap().unwrap();
         }
         until(&mut hosts, 20, |cluster| is_ready(cluster, C));
     }

@@ -51,9 +51,10 @@ fn a_node_that_has_lost_only_its_directory_heals_each_time() {
             let own = test.place(C).get();
             test.wipe_beside(
                 C,
-                match saves_cluster_id {
-                    true => own,
-                    false => without_cluster_id(own),
+                if saves_cluster_id {
+                    own
+                } else {
+                    without_cluster_id(own)
                 },
             );
             test.hosts.run_for(2 * TIMEOUT).unwrap();
@@ -144,9 +145,10 @@ fn a_database_that_may_hold_data_is_kept() {
         let mut test = Test::with_rows(3);
         test.place(C).0.borrow_mut().cannot_tell = cannot_tell;
         test.hosts.expect_error(C, REFUSAL);
-        match is_directory_lost {
-            true => test.wipe_beside(C, precious()),
-            false => test.restart_with(C, precious()),
+        if is_directory_lost {
+            test.wipe_beside(C, precious());
+        } else {
+            test.restart_with(C, precious());
         }
         test.expect_refusal(C, &precious());
         test.place(C).0.borrow_mut().cannot_tell = false;

@@ -459,9 +459,10 @@ fn clients_are_served_if_each_command_is_costly_or_a_link_is_saturated_in_ci() {
     {
         let mut service = Service::new(place, EQUAL, NEWEST_FIRST);
         let leader = service.cluster.leader().unwrap();
-        match is_link {
-            true => service.cluster.set_bandwidth(leader, SATURATED_LINK),
-            false => service.set_capacity(LOWER_CAPACITY),
+        if is_link {
+            service.cluster.set_bandwidth(leader, SATURATED_LINK);
+        } else {
+            service.set_capacity(LOWER_CAPACITY);
         }
         service.offer(USUAL_RATE, 10);
         let served = service.offer(USUAL_RATE, 10);

@@ -32,9 +32,10 @@ fn a_path_blocked_in_either_direction_is_reported_until_it_recovers_in_ci() {
         for (is_connected, is_outward) in
             [(false, false), (false, true), (true, false), (true, true)]
         {
-            let mut pair = match is_connected {
-                true => Pair::connected(),
-                false => Pair::new(&settings(A, &[B]), &settings(B, &[A])),
+            let mut pair = if is_connected {
+                Pair::connected()
+            } else {
+                Pair::new(&settings(A, &[B]), &settings(B, &[A]))
             };
             pair.pass(T);
             let node = if is_outward { &mut pair.b } else { &mut pair.a };

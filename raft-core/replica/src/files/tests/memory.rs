@@ -215,10 +215,11 @@ impl File for (Memory, usize) {
         let mut content = self.0.content();
         content.count_sync()?;
         let (fails, file) = (content.sync_fails, &mut content.files[self.1]);
-        match std::mem::take(&mut file.is_dirty) {
-            true if fails => return Err(ErrorKind::StorageFull.into()),
-            true => file.disk.clone_from(&file.cache),
-            false => {}
+        if std::mem::take(&mut file.is_dirty) {
+            if fails {
+                return Err(ErrorKind::StorageFull.into());
+            }
+            file.disk.clone_from(&file.cache);
         }
         Ok(())
     }

@@ -102,9 +102,10 @@ impl File for (Disk, Box<dyn File>) {
         self.1.read_at(offset, buffer)
     }
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        match offset + bytes.len() as u64 <= self.1.length()? + self.0.free()? {
-            true => self.1.write_at(offset, bytes),
-            false => Err(ErrorKind::StorageFull.into()),
+        if offset + bytes.len() as u64 <= self.1.length()? + self.0.free()? {
+            self.1.write_at(offset, bytes)
+        } else {
+            Err(ErrorKind::StorageFull.into())
         }
     }
     fn length(&self) -> io::Result<u64> {

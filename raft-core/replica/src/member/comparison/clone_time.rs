@@ -58,12 +58,13 @@ impl CloneTime {
         let Some((at, took)) = self.latest else {
             return Cost::Unknown;
         };
-        let (cost, lifetime) = match took < times::SLOW_CLONE {
-            true => (Cost::Low, times::FAST_CLONE_LIFETIME),
-            false => (
+        let (cost, lifetime) = if took < times::SLOW_CLONE {
+            (Cost::Low, times::FAST_CLONE_LIFETIME)
+        } else {
+            (
                 Cost::High(took),
                 took.saturating_mul(times::SLOW_CLONE_FACTOR),
-            ),
+            )
         };
         if now.saturating_sub(at) < lifetime {
             cost

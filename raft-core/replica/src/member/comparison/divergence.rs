@@ -32,9 +32,10 @@ impl Divergence {
         if self.differences.minority.contains(&id) {
             return DivergenceStatus::Minority;
         }
-        let found = match self.differences.differing.contains(&id) {
-            true => DivergenceStatus::Differs,
-            false => DivergenceStatus::Clear,
+        let found = if self.differences.differing.contains(&id) {
+            DivergenceStatus::Differs
+        } else {
+            DivergenceStatus::Clear
         };
         let handshake = cx
             .handshakes

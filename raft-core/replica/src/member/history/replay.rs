@@ -57,9 +57,10 @@ impl History {
     ) -> Result<Replay<S>, ReplayError> {
         let mut replica = Replica::open(state).map_err(ReplayError::State)?;
         let mut history = self.clone();
-        let position = match replica.is_database() || replica.is_used() {
-            true => history.continue_files(&mut replica, index)?,
-            false => history.load(&mut replica, index)?,
+        let position = if replica.is_database() || replica.is_used() {
+            history.continue_files(&mut replica, index)?
+        } else {
+            history.load(&mut replica, index)?
         };
         let mut replay = Replay {
             reader: Reader::after(self, position.index),
@@ -241,9 +242,10 @@ impl<S: Storage> Replay<S> {
     }
 
     fn check_intact(&self) -> Result<(), ReplayError> {
-        match self.has_failed {
-            true => Err(ReplayError::Stopped(following(self.position.index))),
-            false => Ok(()),
+        if self.has_failed {
+            Err(ReplayError::Stopped(following(self.position.index)))
+        } else {
+            Ok(())
         }
     }
 
@@ -260,10 +262,13 @@ impl<S: Storage> Replay<S> {
 
     /// The readers of a state machine on disk see only what it has committed.
     fn commit(&mut self) -> Result<(), ReplayError> {
-        let committed = match self.replica.is_database() {
-            _ if !self.replica.has_unsaved_commands() => return Ok(()),
-            true => self.replica.commit(self.position),
-            false => self.replica.save().map(drop),
+        if !self.replica.has_unsaved_commands() {
+            return Ok(());
+        }
+        let committed = if self.replica.is_database() {
+            self.replica.commit(self.position)
+        } else {
+            self.replica.save().map(drop)
         };
         self.has_failed |= committed.is_err();
         committed.map_err(ReplayError::State)

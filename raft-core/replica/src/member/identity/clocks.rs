@@ -41,9 +41,10 @@ impl Clocks {
         let (node, peer, timeout) = (cx.id.0, from.0, cx.election_timeout());
         let difference = Duration::from_millis(theirs.abs_diff(own));
         // The handshake's travel time makes the peer seem behind. On a link that works, it is less than an election timeout.
-        let (skew, peer_is) = match theirs > own {
-            true => (difference, "ahead"),
-            false => (difference.saturating_sub(timeout), "behind"),
+        let (skew, peer_is) = if theirs > own {
+            (difference, "ahead")
+        } else {
+            (difference.saturating_sub(timeout), "behind")
         };
         let skewed = &mut self.skewed;
         skewed.retain(|id, _| cx.handshakes.contains_key(id));

@@ -15,18 +15,21 @@ pub(super) fn find_difference(
     listed: &BTreeSet<NodeId>,
     own: InitialState,
 ) -> Option<(NodeId, NodeId)> {
-    let announced = |id| match id == cx.id {
-        true => Some((id, own)),
-        false => Some((
-            id,
-            cx.handshakes
-                .get(&id)?
-                .0
-                .process
-                .as_ref()?
-                .health
-                .initial_state?,
-        )),
+    let announced = |id| {
+        if id == cx.id {
+            Some((id, own))
+        } else {
+            Some((
+                id,
+                cx.handshakes
+                    .get(&id)?
+                    .0
+                    .process
+                    .as_ref()?
+                    .health
+                    .initial_state?,
+            ))
+        }
     };
     let states: Vec<_> = listed.iter().copied().filter_map(announced).collect();
     let others = |state: InitialState| {

@@ -215,9 +215,10 @@ impl Admission {
             survivors: Survivors::default(),
             capacity: Capacity::default(),
             rollback: Rollback::new(record, state_writer.persisted_state(), seed),
-            restart: match has_run {
-                true => RestartWait::NotStarted,
-                false => RestartWait::Over,
+            restart: if has_run {
+                RestartWait::NotStarted
+            } else {
+                RestartWait::Over
             },
             clocks: Clocks::default(),
             moves: Moves::default(),

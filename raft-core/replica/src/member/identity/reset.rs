@@ -95,9 +95,10 @@ impl DiskReset {
         let (next_stage, tasks) = match self.next_stage {
             Stage::Drain => {
                 let lanes = [Lane::Log, Lane::Apply, Lane::Image, Lane::Transfer];
-                let next_stage = match cx.snapshot_kind.binds_before_reset() {
-                    true => Stage::BindDatabase,
-                    false => Stage::SetAside,
+                let next_stage = if cx.snapshot_kind.binds_before_reset() {
+                    Stage::BindDatabase
+                } else {
+                    Stage::SetAside
                 };
                 (next_stage, lanes.map(Renew::Drain).into())
             }

@@ -44,9 +44,10 @@ impl Counter {
     /// Whether this disk is older than a peer has seen it. A value from an earlier process is compared with the start of this one,
     /// because an old copy that runs for a while counts up again.
     pub(super) fn is_behind(&self, seen: &Sighting) -> bool {
-        let reached = match seen.process == self.now.process {
-            true => self.now.counter,
-            false => self.started_at,
+        let reached = if seen.process == self.now.process {
+            self.now.counter
+        } else {
+            self.started_at
         };
         seen.disk == self.now.disk && reached < seen.counter
     }

@@ -198,9 +198,10 @@ impl Admission {
         if !self.disk_identity.is_admitted() {
             cx.gate = Default::default();
         }
-        match disk_identity.is_admitted() {
-            true => self.survivors = Default::default(),
-            false => self.moves = Default::default(),
+        if disk_identity.is_admitted() {
+            self.survivors = Default::default();
+        } else {
+            self.moves = Default::default();
         }
         if let Some(cluster_id) = disk_identity
             .cluster_id

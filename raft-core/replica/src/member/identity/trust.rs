@@ -39,9 +39,10 @@ impl Admission {
                 let has_ended = is_trusted
                     && route == Route::Configured
                     && successors::is_at_member_address(cx, book, from);
-                Some(match has_ended {
-                    true => Decision::Retired,
-                    false => Decision::ForeignPeer,
+                Some(if has_ended {
+                    Decision::Retired
+                } else {
+                    Decision::ForeignPeer
                 })
             }
             // Only a node without entries is outranked or found to be wiped. It has no record of a cluster, and nothing to lose.

@@ -289,9 +289,10 @@ fn distrust(
 }
 
 fn no_leader(cx: &Context) -> Reason {
-    match cx.snapshot_kind.can_be_salvaged() {
-        true => Reason::NoLeaderForDatabase,
-        false => Reason::NoLeader,
+    if cx.snapshot_kind.can_be_salvaged() {
+        Reason::NoLeaderForDatabase
+    } else {
+        Reason::NoLeader
     }
 }
 

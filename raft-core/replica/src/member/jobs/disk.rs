@@ -71,9 +71,10 @@ fn files_to_close(
     if removal.is_none_or(|removal| removal.is_urgent) {
         drop(log.files_mut().take_removed());
     }
-    match continues {
-        true => Vec::new(),
-        false => log.files_mut().take_removed(),
+    if continues {
+        Vec::new()
+    } else {
+        log.files_mut().take_removed()
     }
 }
 
@@ -135,9 +136,10 @@ impl Disk {
                 Finished::Recorded(is_written.then_some(record))
             }
             (Task::StoreDifferences(report), _) => {
-                match self.write_small_file(|dir| differences::write(dir, &report)) {
-                    true => Finished::Nothing,
-                    false => Finished::Comparison(ComparisonResult::NotStored),
+                if self.write_small_file(|dir| differences::write(dir, &report)) {
+                    Finished::Nothing
+                } else {
+                    Finished::Comparison(ComparisonResult::NotStored)
                 }
             }
             (Task::MeasureCapacity { cluster_id }, _) => {

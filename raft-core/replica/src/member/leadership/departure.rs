@@ -173,10 +173,12 @@ impl Departures {
         let is_heard = report.leaving & cx.peer(cx.id).bit() != 0
             && handshake.history.as_ref()?.leads == Some(cx.state().current_term());
         let response_due = at + times::SILENCE_TIMEOUTS * cx.election_timeout();
-        let deadline = match is_heard {
-            true if report.are_released => return None,
-            true => response_due.saturating_add(stop_time),
-            false => response_due,
+        let deadline = if !is_heard {
+            response_due
+        } else if report.are_released {
+            return None;
+        } else {
+            response_due.saturating_add(stop_time)
         };
         (cx.now < deadline).then_some(deadline.min(next_request))
     }

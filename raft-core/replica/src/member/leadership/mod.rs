@@ -160,9 +160,10 @@ impl LeadershipState {
                     predecessor_stopped
                 );
                 self.slow.leadership_gained(cx.now);
-                let may_start = match predecessor_stopped {
-                    true => cx.now,
-                    false => cx.now + takeover_wait(&cx.settings.config, cx.settings.kill_delay),
+                let may_start = if predecessor_stopped {
+                    cx.now
+                } else {
+                    cx.now + takeover_wait(&cx.settings.config, cx.settings.kill_delay)
                 };
                 self.tenure = Some(Tenure {
                     term,
@@ -362,9 +363,12 @@ impl LeadershipState {
         }
         let differs = fitness
             .filter(|fitness| fitness.should_not_lead(cx, cx.id))
-            .map(|_| match cx.peer(cx.id).is_damaged() {
-                true => Reason::Damaged,
-                false => Reason::Differs,
+            .map(|_| {
+                if cx.peer(cx.id).is_damaged() {
+                    Reason::Damaged
+                } else {
+                    Reason::Differs
+                }
             });
         let is_preferred = self.preferred.has_candidate(cx)
             && !is_retrying(cx)
@@ -378,11 +382,10 @@ impl LeadershipState {
 
     /// Probes the links while a decision or the status depends on them.
     fn measure_links(&mut self, cx: &mut Context) {
-        let is_needed = match cx.leads() {
-            true => {
-                slow_link::is_distant(cx, &self.quorum_rtts) || self.preferred.has_candidate(cx)
-            }
-            false => cx.known_leader().is_none(),
+        let is_needed = if cx.leads() {
+            slow_link::is_distant(cx, &self.quorum_rtts) || self.preferred.has_candidate(cx)
+        } else {
+            cx.known_leader().is_none()
         };
         if is_needed {
             self.quorum_rtts.probe(cx);

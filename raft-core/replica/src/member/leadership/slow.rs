@@ -140,9 +140,10 @@ pub(super) fn has_kept_up(cx: &Context, id: NodeId) -> bool {
 
 /// Whether a voter receives this leader's commits, and keeps up with them.
 fn applies(cx: &Context, fitness: &impl Fitness, voter: Peer<'_>) -> bool {
-    match voter.id == cx.id {
-        true => fitness.is_caught_up(cx),
-        false => voter.responds() && !voter.is_behind(),
+    if voter.id == cx.id {
+        fitness.is_caught_up(cx)
+    } else {
+        voter.responds() && !voter.is_behind()
     }
 }
 

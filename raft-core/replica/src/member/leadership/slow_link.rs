@@ -61,9 +61,10 @@ pub(super) fn better_quorum_rtt(
     let is_far_closer =
         own.quorum_rtt.saturating_sub(times::SLOW_LINK_MARGIN) / SLOW_FACTOR > other;
     let has_lease = headroom(&cx.settings.config, other) != Headroom::None;
-    let is_better = match own.loses_lease {
-        true => is_far_closer || has_lease && other + other / TOLERANCE_DIVISOR < own.quorum_rtt,
-        false => is_far_closer && !is_preferred_to(cx, id),
+    let is_better = if own.loses_lease {
+        is_far_closer || has_lease && other + other / TOLERANCE_DIVISOR < own.quorum_rtt
+    } else {
+        is_far_closer && !is_preferred_to(cx, id)
     };
     is_better.then_some(other)
 }

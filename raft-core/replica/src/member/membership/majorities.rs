@@ -45,9 +45,10 @@ struct View {
 
 /// The nodes with which a member would bootstrap, if it is known to do so.
 pub(super) fn list_of(cx: &Context, id: NodeId) -> Option<Ids> {
-    match id == cx.id {
-        true => configured_ids(&cx.settings),
-        false => cx.handshakes.get(&id)?.0.configured_ids.clone(),
+    if id == cx.id {
+        configured_ids(&cx.settings)
+    } else {
+        cx.handshakes.get(&id)?.0.configured_ids.clone()
     }
 }
 

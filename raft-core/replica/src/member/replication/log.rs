@@ -343,10 +343,12 @@ impl Log {
         }
         let task_waits = may_write && !self.tasks.is_empty();
         self.has_read = !(self.reads.is_empty() || self.has_read && task_waits);
-        match self.has_read {
-            true => self.reads.pop_front().map(LogTask::Read),
-            false if task_waits => self.tasks.pop_front(),
-            false => (may_write && is_stale).then_some(LogTask::Measure),
+        if self.has_read {
+            self.reads.pop_front().map(LogTask::Read)
+        } else if task_waits {
+            self.tasks.pop_front()
+        } else {
+            (may_write && is_stale).then_some(LogTask::Measure)
         }
     }
 

@@ -77,13 +77,12 @@ impl Snapshots {
     }
 
     pub(crate) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
-        let is_acceptable = match self.has_state() {
-            true => {
-                self.uncompared_leader = (!is_history_compared(cx, from)).then_some(from);
-                self.uncompared_leader.is_none()
-            }
+        let is_acceptable = if self.has_state() {
+            self.uncompared_leader = (!is_history_compared(cx, from)).then_some(from);
+            self.uncompared_leader.is_none()
+        } else {
             // The core does not install a snapshot whose last entry is in its log.
-            false => position.index > cx.state().last_log().index || is_beyond_log(cx, position),
+            position.index > cx.state().last_log().index || is_beyond_log(cx, position)
         };
         if is_acceptable {
             self.receiver.offered(cx, from, position);
@@ -95,10 +94,13 @@ impl Snapshots {
         let mut at_least = cx.state().last_log();
         let lags = self.leader_commit > at_least.index;
         let is_compacting = self.compaction.is_writing() && !self.compaction.has_failed();
-        self.ticks_without_space = match lags && space.level() >= Level::Throttle {
-            true if is_compacting || self.receiver.is_downloading() => self.ticks_without_space,
-            true => self.ticks_without_space.saturating_add(1),
-            false => 0,
+        let lacks_space = lags && space.level() >= Level::Throttle;
+        self.ticks_without_space = if !lacks_space {
+            0
+        } else if is_compacting || self.receiver.is_downloading() {
+            self.ticks_without_space
+        } else {
+            self.ticks_without_space.saturating_add(1)
         };
         let is_too_slow = lags && self.early_snapshots >= MAX_EARLY_SNAPSHOTS;
         let needs_snapshot = !self.has_state()
@@ -144,14 +146,13 @@ impl Snapshots {
         };
         let usage = space.usage();
         let needed = size.saturating_add(usage.reserve.deletions(Role::Leader));
-        let would_fit = match cx.snapshot_kind.snapshot_holds_state() {
-            true => usage.could_hold(size),
+        let would_fit = if cx.snapshot_kind.snapshot_holds_state() {
+            usage.could_hold(size)
+        } else {
             // A database stays, so only the log is freed. A checkpoint does that too, unless it fails or the entries are uncommitted.
-            false => {
-                (self.compaction.has_failed() || self.compaction.growth() == 0)
-                    && !cx.snapshot_kind.is_missing()
-                    && needed <= log.free().saturating_add(log.bytes())
-            }
+            (self.compaction.has_failed() || self.compaction.growth() == 0)
+                && !cx.snapshot_kind.is_missing()
+                && needed <= log.free().saturating_add(log.bytes())
         };
         if log.free() < needed && would_fit && self.has_state() && is_beyond_log(cx, offer.position)
         {

@@ -70,9 +70,10 @@ impl Announcements {
     /// accepted more, a deletion behind those entries might never be committed.
     pub(crate) fn uncommitted_limit(&self, cx: &Context) -> usize {
         let limits = &cx.settings.limits;
-        match cx.peers().is_any_tight() {
-            false => limits.uncommitted,
-            true => limits.uncommitted.min(limits.segment() as usize),
+        if cx.peers().is_any_tight() {
+            limits.uncommitted.min(limits.segment() as usize)
+        } else {
+            limits.uncommitted
         }
     }
 

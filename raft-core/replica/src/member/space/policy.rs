@@ -102,9 +102,10 @@ impl Usage {
         };
         // A follower cannot tell deletions from other entries. So large entries must leave space for a deletion after them.
         let may_be_write = role == Role::Follower && bytes > reserve.votes();
-        let must_stay_free = match may_be_write {
-            true => 2 * reserve.deletions(Role::Leader),
-            false => reserve.deletions(role),
+        let must_stay_free = if may_be_write {
+            2 * reserve.deletions(Role::Leader)
+        } else {
+            reserve.deletions(role)
         };
         if self.headroom(bytes) >= reserve.throttle(role) {
             Decision::Accept

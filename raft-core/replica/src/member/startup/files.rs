@@ -229,13 +229,14 @@ impl Opening {
         if last.term > self.state.state().current_term {
             return Err(outdated(&self.state));
         }
-        match last < self.state.last_log {
-            true => Err(StoreError::OldLog(
+        if last < self.state.last_log {
+            Err(StoreError::OldLog(
                 self.dir.path(segments::FOLDER),
                 last,
                 self.state.last_log,
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 

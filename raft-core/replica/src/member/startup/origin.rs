@@ -75,9 +75,10 @@ impl SavedState {
             // Files without progress are rebuilt, as if they had been lost.
             _ => origin.may_join_any(),
         };
-        match is_allowed {
-            true => Ok(origin),
-            false => Err(StoreError::ForeignState(dir.path(""), origin.refusal())),
+        if is_allowed {
+            Ok(origin)
+        } else {
+            Err(StoreError::ForeignState(dir.path(""), origin.refusal()))
         }
     }
 }

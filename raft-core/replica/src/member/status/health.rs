@@ -184,9 +184,10 @@ impl Health {
             .or(reported.map(|(cause, _)| cause))
             .or_else(|| self.long_wait(cx).map(|plain| suspect.unwrap_or(plain)))?;
         let is_unexplained = matches!(cause, Cause::NoLeader | Cause::EntriesLost);
-        Some(match is_unexplained && has_lost_majority(cx) {
-            true => Cause::MajorityLost,
-            false => cause,
+        Some(if is_unexplained && has_lost_majority(cx) {
+            Cause::MajorityLost
+        } else {
+            cause
         })
     }
 
@@ -234,9 +235,10 @@ impl Health {
                 doubt: None,
                 conditions: cx.peer(id).conditions(),
                 trouble: cx.peer(id).trouble(),
-                cannot_export: match id == cx.id {
-                    true => status.cannot_export.is_some(),
-                    false => peer_cannot_export(cx, id),
+                cannot_export: if id == cx.id {
+                    status.cannot_export.is_some()
+                } else {
+                    peer_cannot_export(cx, id)
                 },
             };
             self.lag.complete(cx, status.applied, &mut member);

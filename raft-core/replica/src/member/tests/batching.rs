@@ -85,9 +85,10 @@ fn an_urgent_job_follows_after_a_pause_or_for_a_reader() {
         assert!(is_written_at_once(&mut hosts, 1));
         assert!(matches!(&*hosts.host(2).jobs, [job] if !job.is_urgent()));
         hosts.cut.insert(2);
-        match reads {
-            true => hosts.host(2).member.handle(Input::Read(Token(1))),
-            false => pause(&mut hosts, 2),
+        if reads {
+            hosts.host(2).member.handle(Input::Read(Token(1)));
+        } else {
+            pause(&mut hosts, 2);
         }
         hosts.poll(2);
         assert!(hosts.host(2).jobs[1].is_urgent());

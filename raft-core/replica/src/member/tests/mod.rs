@@ -279,12 +279,13 @@ impl Hosts {
             && !self.cut.contains(&from.0)
             && !self.cut.contains(&to.0);
         if let Some(host) = self.all.get_mut(&to.0).filter(|_| leaves) {
-            host.member.handle(match knows(host, from) {
-                true => Input::Packet { from, packet },
-                false => Input::Link {
+            host.member.handle(if knows(host, from) {
+                Input::Packet { from, packet }
+            } else {
+                Input::Link {
                     peer: from,
                     event: LinkEvent::Called(Some(from.to_string())),
-                },
+                }
             });
         }
     }

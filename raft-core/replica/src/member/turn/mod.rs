@@ -353,9 +353,10 @@ impl Member {
                     || self.poll_components()
             }
         };
-        match is_busy {
-            true => Activity::Busy,
-            false => Activity::Idle(self.next_deadline(phase).saturating_sub(self.cx.now)),
+        if is_busy {
+            Activity::Busy
+        } else {
+            Activity::Idle(self.next_deadline(phase).saturating_sub(self.cx.now))
         }
     }
 

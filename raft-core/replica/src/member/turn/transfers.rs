@@ -28,9 +28,10 @@ pub(super) fn request(
     to: Option<NodeId>,
 ) -> Successor {
     let successor = leadership.request(cx, to)?;
-    match leadership.waits_for_host() {
-        true => Ok(successor),
-        false => begin(cx, leadership, to, Work::MayRun),
+    if leadership.waits_for_host() {
+        Ok(successor)
+    } else {
+        begin(cx, leadership, to, Work::MayRun)
     }
 }
 

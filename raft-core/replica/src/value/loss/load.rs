@@ -72,9 +72,10 @@ impl InMemory<'_> {
                     continue;
                 }
             }
-            lost.push(match is_missing && both.may_be_map(parent) {
-                true => parent,
-                false => index,
+            lost.push(if is_missing && both.may_be_map(parent) {
+                parent
+            } else {
+                index
             });
         }
         for (index, place) in fields

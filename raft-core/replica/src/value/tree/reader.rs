@@ -215,9 +215,10 @@ impl<'de> Deserializer<'de> for Node<'_, '_> {
             Token::List(_) | Token::Pair => visitor.visit_seq(&mut items),
             Token::Map(_) => visitor.visit_map(&mut items),
         };
-        match container.is_ok() && items.left > 0 {
-            true => Err(Error::custom("a list or map has more items than its type")),
-            false => container,
+        if container.is_ok() && items.left > 0 {
+            Err(Error::custom("a list or map has more items than its type"))
+        } else {
+            container
         }
     }
 

@@ -115,9 +115,10 @@ impl<'b> Node<'_, 'b> {
     }
 
     fn finish(self) -> Result {
-        Ok(match self.length == Some(self.count) {
-            true => Pass::Written,
-            false => Pass::Counted(self.count),
+        Ok(if self.length == Some(self.count) {
+            Pass::Written
+        } else {
+            Pass::Counted(self.count)
         })
     }
 }

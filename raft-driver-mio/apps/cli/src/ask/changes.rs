@@ -35,9 +35,10 @@ impl Changes<'_> {
             Some(next) => return next,
             None => self.polling.sleep(),
         }
-        match deadline.is_some_and(|at| at <= Instant::now()) {
-            true => Ok(None),
-            false => client::status_within(self.state_dir, self.timeout).map(Some),
+        if deadline.is_some_and(|at| at <= Instant::now()) {
+            Ok(None)
+        } else {
+            client::status_within(self.state_dir, self.timeout).map(Some)
         }
     }
 }

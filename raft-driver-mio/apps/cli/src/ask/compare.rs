@@ -56,12 +56,11 @@ fn compare(args: &Args) -> Result<u8, Failure> {
     let response = client::ask_within(&dir, &Request::Compare, args.timeout).map_err(explain)?;
     let comparison =
         Comparison::deserialize(&response["comparison"]).map_err(|_| AskError::Incomprehensible)?;
-    let text = match args.json {
-        true => format!("{}\n", response["comparison"]),
-        false => {
-            let reported = client::status(&dir)?.log.unwrap_or_default().differing;
-            describe(&comparison) + &doubts(&comparison, &reported)
-        }
+    let text = if args.json {
+        format!("{}\n", response["comparison"])
+    } else {
+        let reported = client::status(&dir)?.log.unwrap_or_default().differing;
+        describe(&comparison) + &doubts(&comparison, &reported)
     };
     crate::output::print_remedies(text, runner);
     Ok(match comparison.differing()[..] {

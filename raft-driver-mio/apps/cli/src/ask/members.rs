@@ -169,9 +169,10 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
         let error = "this node has not joined its cluster yet: raft status says what it waits for";
         return Err(Failure::new(error.to_owned(), NO));
     }
-    let text = match args.json {
-        true => serde_json::to_string(&members).map_err(|_| AskError::Incomprehensible)? + "\n",
-        false => overview::of(&survey),
+    let text = if args.json {
+        serde_json::to_string(&members).map_err(|_| AskError::Incomprehensible)? + "\n"
+    } else {
+        overview::of(&survey)
     };
     crate::output::print_remedies(text, Runner::of(&survey.status));
     Ok(0)
@@ -182,9 +183,10 @@ pub(crate) fn add(args: AddArgs) -> ExitCode {
     if let Err(failure) = args.change.check_address("add", &address, &[id]) {
         return super::exit("add", Err(failure));
     }
-    let plan = match args.learner {
-        true => ChangePlan::add_read_replica(id, address),
-        false => ChangePlan::add_voter(id, address),
+    let plan = if args.learner {
+        ChangePlan::add_read_replica(id, address)
+    } else {
+        ChangePlan::add_voter(id, address)
     };
     args.change.run("add", plan, "")
 }
@@ -229,9 +231,12 @@ impl Change {
         let state_dir = self.target.state_dir()?;
         let status = client::status(&state_dir)?;
         let resolved = Vec::from_iter(address.to_socket_addrs().into_iter().flatten());
-        let socket_of = |id| match id == status.node_id {
-            true => Some(status.listen),
-            false => status.peers.iter().find(|peer| peer.id == id)?.address,
+        let socket_of = |id| {
+            if id == status.node_id {
+                Some(status.listen)
+            } else {
+                status.peers.iter().find(|peer| peer.id == id)?.address
+            }
         };
         for member in status.log.iter().flat_map(|log| &log.members) {
             let id = member.id;

@@ -196,9 +196,10 @@ fn describe(status: &Status) -> String {
             text += &format!("  {sentence} (see raft compare)\n");
         }
         for id in &log.unreachable {
-            let remedy = match status.tcp {
-                true => CHECK_TCP,
-                false => "allow UDP between all voters, or use Settings::tcp",
+            let remedy = if status.tcp {
+                CHECK_TCP
+            } else {
+                "allow UDP between all voters, or use Settings::tcp"
             };
             text += &format!("  this node does not hear node {id}: {remedy}\n");
         }
@@ -244,9 +245,10 @@ fn describe_peers(status: &Status) -> String {
     let refusals = refusals.map(|sentence| format!("  {sentence}\n"));
     let is_unheard = |peer: &PeerStatus| peer.last_received_seconds.is_none();
     let hint = (!status.peers.is_empty() && status.peers.iter().all(is_unheard)).then(|| {
-        let remedy = match status.tcp {
-            true => CHECK_TCP,
-            false => "allow UDP between the nodes or use Settings::tcp on all",
+        let remedy = if status.tcp {
+            CHECK_TCP
+        } else {
+            "allow UDP between the nodes or use Settings::tcp on all"
         };
         format!("  no peer is heard: start them, and {remedy}\n")
     });

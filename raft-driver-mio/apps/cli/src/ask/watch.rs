@@ -103,9 +103,12 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
     let deadline = args
         .timeout
         .and_then(|timeout| Instant::now().checked_add(timeout));
-    let holds = |change: &Status| match args.ready {
-        true => change.is_ready(),
-        false => change.active || (args.any && change.leader.is_some()),
+    let holds = |change: &Status| {
+        if args.ready {
+            change.is_ready()
+        } else {
+            change.active || (args.any && change.leader.is_some())
+        }
     };
     let left = || {
         deadline.map_or(Duration::MAX, |at| {

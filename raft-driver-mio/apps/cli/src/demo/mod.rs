@@ -224,8 +224,9 @@ impl Demo {
 
 /// Prints a line. Fails if the output has been closed.
 fn print_line(line: &str) -> Result<()> {
-    match crate::output::print(format!("{line}\n")) {
-        true => Ok(()),
-        false => Err(Interrupted(SIGPIPE).into()),
+    if crate::output::print(format!("{line}\n")) {
+        Ok(())
+    } else {
+        Err(Interrupted(SIGPIPE).into())
     }
 }

@@ -119,9 +119,10 @@ fn a_hook_dies_with_its_node_and_only_until_it_has_finished() {
             continue;
         }
         // The next hook may start now, and the node may die at any later time.
-        let expected = match kernel.has_reported_exit {
-            true => (Hook::Finished, true),
-            false => (Hook::Killed, false),
+        let expected = if kernel.has_reported_exit {
+            (Hook::Finished, true)
+        } else {
+            (Hook::Killed, false)
         };
         let has_succeeded = matches!(outcome, Outcome::Succeeded);
         assert_eq!((kernel.hook, has_succeeded), expected, "{history:?}");

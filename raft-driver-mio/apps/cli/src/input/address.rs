@@ -78,9 +78,10 @@ impl Store {
             .decode_utf8()
             .map_err(|_| "the password is not UTF-8: write a percent sign as %25")?;
         Ok(Store {
-            address: match host.contains(':') && !host.ends_with(']') {
-                true => host.to_owned(),
-                false => format!("{host}:{REDIS_PORT}"),
+            address: if host.contains(':') && !host.ends_with(']') {
+                host.to_owned()
+            } else {
+                format!("{host}:{REDIS_PORT}")
             },
             password: (!password.is_empty()).then(|| password.into_owned()),
             needs_tls,

@@ -29,11 +29,12 @@ fn open(path: &Path) -> io::Result<File> {
     }
     let flags = OFlags::NONBLOCK.bits().cast_signed();
     let file = File::options().read(true).custom_flags(flags).open(path)?;
-    match file.metadata()?.is_file() {
-        true => Ok(file),
-        false => Err(io::Error::other(
+    if file.metadata()?.is_file() {
+        Ok(file)
+    } else {
+        Err(io::Error::other(
             "a running node reads only regular files: replace it with one",
-        )),
+        ))
     }
 }
 

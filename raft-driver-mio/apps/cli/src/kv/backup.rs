@@ -103,13 +103,14 @@ pub(crate) struct RestoreArgs {
 }
 
 pub(crate) fn backup(args: BackupArgs) -> ExitCode {
-    let saved = match args.file == Path::new("-") {
-        true => stream(&args.target, args.force).map(|()| 0),
-        false => args.target.connect().and_then(|mut client| {
+    let saved = if args.file == Path::new("-") {
+        stream(&args.target, args.force).map(|()| 0)
+    } else {
+        args.target.connect().and_then(|mut client| {
             let dumped = save(&mut client, &args.file, args.force)?;
             dumped.warn(&mut client);
             Ok(print_count(dumped.keys))
-        }),
+        })
     };
     ask::exit("backup", saved)
 }
@@ -304,12 +305,13 @@ enum InputError {
 
 fn load(args: &RestoreArgs) -> Result<u64, Failure> {
     let unusable = |error: io::Error| {
-        let remedy = match error
+        let remedy = if error
             .get_ref()
             .is_some_and(|inner| inner.is::<InputError>())
         {
-            true => "nothing has changed",
-            false => "nothing has changed, use another backup",
+            "nothing has changed"
+        } else {
+            "nothing has changed, use another backup"
         };
         Failure::new(format!("{}: {error}: {remedy}", args.file.display()), NO)
     };
@@ -320,16 +322,18 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
         let remedy = "this command has restored no key, so remove the cause and run it again";
         Failure::new(format!("{error}: {remedy}"), status)
     })?;
-    let expiring = match args.overwrite_expiring {
-        true => Expiring::Overwrite,
-        false => Expiring::Keep,
+    let expiring = if args.overwrite_expiring {
+        Expiring::Overwrite
+    } else {
+        Expiring::Keep
     };
     let written = write(&mut client, &file, expiring, mark);
     written.map_err(|Failure { error, status }| {
         let remedy = "the restore may be partial, so remove the cause and run the command again";
-        let program = match args.same_cluster {
-            true => "",
-            false => "; raft status says if the program stays stopped until then",
+        let program = if args.same_cluster {
+            ""
+        } else {
+            "; raft status says if the program stays stopped until then"
         };
         Failure::new(format!("{error}: {remedy}{program}"), status)
     })

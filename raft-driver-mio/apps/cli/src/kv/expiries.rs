@@ -59,13 +59,15 @@ impl Expiries {
 
     pub(super) fn warning(&self) -> Option<String> {
         let (expired, expiring) = (self.expired, self.expiring);
-        let skew = match self.skew > MAX_SKEW && expiring > 0 {
-            true => format!(
+        let skew = if self.skew > MAX_SKEW && expiring > 0 {
+            format!(
                 ", and differs from this host's by {} s",
                 self.skew.as_secs()
-            ),
-            false if expired > 0 => String::new(),
-            false => return None,
+            )
+        } else if expired > 0 {
+            String::new()
+        } else {
+            return None;
         };
         let time = Timestamp::UNIX_EPOCH.checked_add(self.member);
         let time = time.unwrap_or(Timestamp::MAX);

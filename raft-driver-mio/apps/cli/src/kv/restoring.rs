@@ -130,9 +130,10 @@ impl Restoring<'_> {
             return Err(stopping::displaced());
         }
         for (entry, is_set) in live.iter().zip(successes) {
-            match is_set {
-                true => self.count(entry),
-                false => self.skip(entry),
+            if is_set {
+                self.count(entry)
+            } else {
+                self.skip(entry)
             }
         }
         expired.iter().for_each(|entry| self.count(entry));

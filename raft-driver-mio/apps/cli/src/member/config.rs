@@ -113,13 +113,10 @@ impl File {
             .find_map(|entry| entry.unknown.keys().next())
         {
             // In TOML, a line that is appended to the file belongs to its last table.
-            let remedy = match is_option(&crate::definition::command(), &name.replace('_', "-")) {
-                true => {
-                    "this option is inside a [[node]] entry, but applies to all nodes: move it above the first [[node]] line"
-                }
-                false => {
-                    "unknown field of a [[node]] entry: use id, address, host, listen, http, kv, kv-address or witness"
-                }
+            let remedy = if is_option(&crate::definition::command(), &name.replace('_', "-")) {
+                "this option is inside a [[node]] entry, but applies to all nodes: move it above the first [[node]] line"
+            } else {
+                "unknown field of a [[node]] entry: use id, address, host, listen, http, kv, kv-address or witness"
             };
             return Err(format!("{path}: {name}: {remedy}"));
         }

@@ -104,12 +104,12 @@ impl Restores {
                     self.gate().awaits_conditions(unfit, now, election_timeout)
                         || knows_of_survivor(&survey.status)
                 });
-                let command = match may_have_survivor {
-                    true => self
-                        .gate()
+                let command = if may_have_survivor {
+                    self.gate()
                         .response(None)
-                        .map(|response| response.command(Vec::new)),
-                    false => Some(command),
+                        .map(|response| response.command(Vec::new))
+                } else {
+                    Some(command)
                 };
                 let _ = command.map(|command| store.proposal(command).wait(RESPONSE_TIMEOUT));
             }

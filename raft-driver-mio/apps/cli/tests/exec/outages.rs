@@ -45,9 +45,10 @@ fn a_voter_that_the_lease_needs_stays_until_the_program_has_stopped() {
         }
         std::fs::write(hosts.path("ledger.go"), "").expect("a file");
         assert_eq!(witness.wait(), Some(0));
-        match stops_leader {
-            true => assert_eq!(leader.wait(), Some(0)),
-            false => leader.wait_for_log("event=program_ended"),
+        if stops_leader {
+            assert_eq!(leader.wait(), Some(0));
+        } else {
+            leader.wait_for_log("event=program_ended");
         }
         assert_eq!(hosts.written(), "start\nasked\nsaved\n");
     }

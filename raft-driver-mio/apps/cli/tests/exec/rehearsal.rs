@@ -11,9 +11,10 @@ use crate::common::wait_until;
 fn start(hosts: &Hosts, has_hooks: bool) -> Node {
     let script = hosts.path("script");
     let hooks = ["leader", "follower", "change"].map(|event| format!("--on-{event}={script}"));
-    match has_hooks {
-        true => hosts.start(3, &hooks.each_ref().map(String::as_str)),
-        false => hosts.start_program(3, &[], &[&script]),
+    if has_hooks {
+        hosts.start(3, &hooks.each_ref().map(String::as_str))
+    } else {
+        hosts.start_program(3, &[], &[&script])
     }
 }
 

@@ -118,9 +118,10 @@ fn a_cluster_switches_to_tcp_and_back_under_writes_in_ci() {
             assert_eq!(node.wait(), Some(0));
             *node = start(id, is_tcp);
             wait_for_carriers(&nodes, |from, to| {
-                match [from, to].iter().all(|end| (*end <= id) == is_tcp) {
-                    true => Carrier::Tcp,
-                    false => Carrier::Udp,
+                if [from, to].iter().all(|end| (*end <= id) == is_tcp) {
+                    Carrier::Tcp
+                } else {
+                    Carrier::Udp
                 }
             });
             wait_until("the client writes", || written.load(SeqCst) > before + 5);

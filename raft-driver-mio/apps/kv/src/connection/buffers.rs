@@ -177,10 +177,13 @@ impl Output {
     /// Decides what to do while the socket accepts no output. `free_memory` is how much further input may be buffered.
     pub(super) fn stall(&mut self, time: Duration, free_memory: usize) -> Stall {
         let waited = time.saturating_sub(*self.stalled_since.get_or_insert(time));
-        match free_memory >= CHUNK_BYTES {
-            true if waited >= READ_AHEAD_DELAY => Stall::Receive,
-            false if waited >= DEADLOCK_TIMEOUT => Stall::Close,
-            _ => Stall::Wait,
+        let has_memory = free_memory >= CHUNK_BYTES;
+        if has_memory && waited >= READ_AHEAD_DELAY {
+            Stall::Receive
+        } else if !has_memory && waited >= DEADLOCK_TIMEOUT {
+            Stall::Close
+        } else {
+            Stall::Wait
         }
     }
 }

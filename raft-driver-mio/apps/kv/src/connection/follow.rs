@@ -136,9 +136,12 @@ impl Follow {
                 ..Pass::default()
             })
         };
-        self.until = self.until.or(self.block.map(|block| match block.is_zero() {
-            true => Duration::MAX,
-            false => now.saturating_add(block),
+        self.until = self.until.or(self.block.map(|block| {
+            if block.is_zero() {
+                Duration::MAX
+            } else {
+                now.saturating_add(block)
+            }
         }));
         let mut pass = self.pass.take().unwrap_or_else(new);
         match self.collect(&mut pass, store, share) {

@@ -143,9 +143,10 @@ impl Connection {
     /// Call this when the socket has input but accepts no output. Many libraries send a whole pipeline before they read any reply, so
     /// backpressure alone would deadlock them. `used` is the total [memory](Connection::memory) of all clients.
     pub fn stall(&mut self, used: usize, now: &Now) -> Stall {
-        let free_memory = match self.client.is_authenticated {
-            true => self.client.limits().clients.saturating_sub(used),
-            false => 0,
+        let free_memory = if self.client.is_authenticated {
+            self.client.limits().clients.saturating_sub(used)
+        } else {
+            0
         };
         self.steps.output.stall(self.shared.time(now), free_memory)
     }

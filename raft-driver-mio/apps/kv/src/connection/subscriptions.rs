@@ -45,9 +45,10 @@ impl Subscriptions {
     }
 
     fn names(&mut self, are_patterns: bool) -> &mut BTreeSet<Bytes> {
-        match are_patterns {
-            true => &mut self.patterns,
-            false => &mut self.channels,
+        if are_patterns {
+            &mut self.patterns
+        } else {
+            &mut self.channels
         }
     }
 

@@ -121,15 +121,13 @@ impl Response {
     /// The command to propose. `doubtful` finds the voters that may run a release which ignores the mark.
     pub fn command(self, doubtful: impl FnOnce() -> Vec<NodeId>) -> Command {
         let id = self.id;
-        let value = match self.has_stopped {
-            true => {
-                let nodes = Vec::from_iter(doubtful().iter().map(NodeId::to_string));
-                format!("stopped {id} {}", nodes.join(", "))
-            }
-            false if id.ends_with(ACCEPTS_SECONDS) => {
-                format!("stopping {id} {}", self.stop_time.as_secs())
-            }
-            false => format!("stopping {id}"),
+        let value = if self.has_stopped {
+            let nodes = Vec::from_iter(doubtful().iter().map(NodeId::to_string));
+            format!("stopped {id} {}", nodes.join(", "))
+        } else if id.ends_with(ACCEPTS_SECONDS) {
+            format!("stopping {id} {}", self.stop_time.as_secs())
+        } else {
+            format!("stopping {id}")
         };
         let set = Set {
             key: key(),

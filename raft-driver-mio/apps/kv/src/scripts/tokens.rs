@@ -44,10 +44,11 @@ pub(super) fn tokens(script: &[u8]) -> Option<Vec<Token<'_>>> {
                 rest.find(|character| !is_word(character))
                     .unwrap_or(rest.len()),
             );
-            token = match first.is_ascii_digit() {
+            token = if first.is_ascii_digit() {
                 // Lua rounds longer numbers.
-                true => Token::Number(word.parse().ok().filter(|_| word.len() < 15)?),
-                false => Token::Word(word),
+                Token::Number(word.parse().ok().filter(|_| word.len() < 15)?)
+            } else {
+                Token::Word(word)
             };
         } else {
             let sign = SYMBOLS.into_iter().find(|sign| rest.starts_with(sign))?;

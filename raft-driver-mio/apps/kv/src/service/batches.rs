@@ -246,9 +246,10 @@ impl<H: Host> Reads<H> {
     }
 
     pub(super) fn deadline(&self) -> Option<Duration> {
-        match self.queued.is_empty() {
-            true => self.in_flight.front().map(|batch| batch.deadline),
-            false => Some(Duration::ZERO),
+        if self.queued.is_empty() {
+            self.in_flight.front().map(|batch| batch.deadline)
+        } else {
+            Some(Duration::ZERO)
         }
     }
 

@@ -175,9 +175,10 @@ impl<S: Read + Write> Client<S> {
             ..turn.now
         };
         self.is_stalled = false;
-        match self.is_waiting {
-            true => Ok(self.wait(Served::Waits)),
-            false => self.serve_some(
+        if self.is_waiting {
+            Ok(self.wait(Served::Waits))
+        } else {
+            self.serve_some(
                 host,
                 &Serving {
                     now,
@@ -185,7 +186,7 @@ impl<S: Read + Write> Client<S> {
                 },
                 buffer,
                 others,
-            ),
+            )
         }
     }
 

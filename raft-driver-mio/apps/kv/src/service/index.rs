@@ -98,9 +98,10 @@ impl Index {
     fn starts(&self) -> Option<[Start<'_>; 4]> {
         let start = |topic, head| {
             let trie = &self.tries[topic as usize];
-            let mut walk = match trie.is_empty() {
-                true => Walk::default(),
-                false => Walk::new(trie),
+            let mut walk = if trie.is_empty() {
+                Walk::default()
+            } else {
+                Walk::new(trie)
             };
             walk.feed(head, &mut { MAX_STEPS_PER_CHANGE })?;
             Some(Start { topic, head, walk })

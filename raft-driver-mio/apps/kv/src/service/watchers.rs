@@ -132,9 +132,10 @@ impl<H: Host> Watchers<H> {
     pub(super) fn deadline(&mut self, host: &mut H) -> Option<Duration> {
         self.is_needed =
             self.is_needed || (!self.index.is_empty() && host.changed(self.examined).is_some());
-        let due = match self.is_needed {
-            true => Duration::ZERO,
-            false => self.timeouts.first()?.0,
+        let due = if self.is_needed {
+            Duration::ZERO
+        } else {
+            self.timeouts.first()?.0
         };
         Some(due.max(self.allowed))
     }

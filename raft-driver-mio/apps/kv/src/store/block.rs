@@ -107,9 +107,10 @@ impl Block {
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low.midpoint(high);
-            match self.id(middle) <= id {
-                true => low = middle + 1,
-                false => high = middle,
+            if self.id(middle) <= id {
+                low = middle + 1;
+            } else {
+                high = middle;
             }
         }
         low

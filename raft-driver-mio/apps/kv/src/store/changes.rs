@@ -98,9 +98,10 @@ impl Changes {
             self.count -= block.len();
             self.size -= block.size;
             for kept in block.from(0) {
-                match kept.id <= last {
-                    true => self.insert(kept.id, kept.to_change()),
-                    false => self.expired -= u64::from(*kept.event() == Event::Expired),
+                if kept.id <= last {
+                    self.insert(kept.id, kept.to_change());
+                } else {
+                    self.expired -= u64::from(*kept.event() == Event::Expired);
                 }
             }
         }

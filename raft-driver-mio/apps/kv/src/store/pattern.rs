@@ -6,9 +6,10 @@ use crate::reply::Refused;
 /// Whether `pattern` matches `text`. The work can grow with the product of their lengths, so it is limited. The limit is sufficient for any
 /// pattern and text of a kilobyte each.
 pub(crate) fn matches(pattern: &[u8], text: &[u8], budget: &mut Budget) -> Result<bool, Refused> {
-    let max_steps = match budget.is_limited() {
-        true => 2_000_000 + 16 * text.len() as u64,
-        false => u64::MAX,
+    let max_steps = if budget.is_limited() {
+        2_000_000 + 16 * text.len() as u64
+    } else {
+        u64::MAX
     };
     let mut steps = 0;
     let is_match = compare(pattern, text, &mut steps, max_steps);

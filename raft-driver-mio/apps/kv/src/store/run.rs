@@ -72,10 +72,13 @@ impl Store {
                 when,
                 only,
                 get,
-            } => match data.allows(&key, &when) {
-                true => Ok(data.set_expiry(key, expiry, only, get, context)),
-                false => Ok(Reply::Integer(0)),
-            },
+            } => {
+                if data.allows(&key, &when) {
+                    Ok(data.set_expiry(key, expiry, only, get, context))
+                } else {
+                    Ok(Reply::Integer(0))
+                }
+            }
             Write::Flush => {
                 data.flush(context.index);
                 Ok(Reply::OK)
@@ -156,9 +159,10 @@ impl Store {
             budget.reply_space = budget.reply_space.saturating_sub(reply.size());
             return reply.clone();
         }
-        let fits = match context.is_version_1 {
-            true => self.data.check_memory([(&id, 0)], context, budget),
-            false => self.check_reply_memory(&id, &write, context),
+        let fits = if context.is_version_1 {
+            self.data.check_memory([(&id, 0)], context, budget)
+        } else {
+            self.check_reply_memory(&id, &write, context)
         };
         if let Err(refused) = fits {
             return budget.refuse(refused);

@@ -78,11 +78,11 @@ impl Host for Follower {
             return Some(Err(CommandError::Refused(refusal)));
         }
         self.refusal = self.stops_after_write.then_some(Refusal::Stopped);
-        match self.is_full && !Store::shrinks(command) {
-            true => Some(Err(CommandError::Refused(Refusal::Full))),
-            false => self
-                .has_leader
-                .then(|| Ok(self.member.propose(command.clone()))),
+        if self.is_full && !Store::shrinks(command) {
+            Some(Err(CommandError::Refused(Refusal::Full)))
+        } else {
+            self.has_leader
+                .then(|| Ok(self.member.propose(command.clone())))
         }
     }
 

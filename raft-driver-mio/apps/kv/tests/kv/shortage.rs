@@ -221,9 +221,10 @@ fn a_shortage_lasts_from_the_latest_report_and_names_its_node() {
             server.host.member.pass(SECOND);
             server.pass(SECOND);
             let reply = run(server, "APPEND a 1");
-            let expected = match age < 4 {
-                true => format!("-OOM command not allowed when node {node} is"),
-                false => ":".to_owned(),
+            let expected = if age < 4 {
+                format!("-OOM command not allowed when node {node} is")
+            } else {
+                ":".to_owned()
             };
             assert!(reply.starts_with(&expected), "{node}, {age} s: {reply}");
         }

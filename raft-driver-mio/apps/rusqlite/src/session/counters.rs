@@ -30,9 +30,10 @@ impl Counters {
                 .iter()
                 .any(|reader| text::find(sql, &[reader]).is_some())
         };
-        match self.has_internal_count && (reads_changes(sql) || uses_reader()) {
-            true => refuse(WRONG_COUNT),
-            false => Ok(()),
+        if self.has_internal_count && (reads_changes(sql) || uses_reader()) {
+            refuse(WRONG_COUNT)
+        } else {
+            Ok(())
         }
     }
 

@@ -143,9 +143,10 @@ fn os_error(code: i32) -> io::Error {
 impl<P: Procedure> Guarded<P> {
     /// Fails if a procedure has hidden corruption. After meeting that, SQLite refuses every write until the transaction ends.
     pub(super) fn reveal_corruption(&self) -> rusqlite::Result<()> {
-        match self.db.is_autocommit() {
-            true => Ok(()),
-            false => self.run_cached(&RESET_COUNTERS[1..]),
+        if self.db.is_autocommit() {
+            Ok(())
+        } else {
+            self.run_cached(&RESET_COUNTERS[1..])
         }
     }
 
@@ -251,9 +252,10 @@ impl<P: Procedure> Guarded<P> {
 
     pub(super) fn abandon_batch(&self) -> rusqlite::Result<()> {
         self.state().has_changed_caches = true;
-        match self.db.is_autocommit() {
-            true => Ok(()),
-            false => self.db.execute_batch("ROLLBACK"),
+        if self.db.is_autocommit() {
+            Ok(())
+        } else {
+            self.db.execute_batch("ROLLBACK")
         }
     }
 }

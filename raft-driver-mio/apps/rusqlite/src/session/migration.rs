@@ -106,9 +106,10 @@ pub(crate) fn check_virtual_tables(db: &Connection) -> Result<(), Error> {
 fn keep_our_words(error: rusqlite::Error) -> Error {
     let error = Error::from(error);
     let message = error.message();
-    match message.starts_with("cannot ") && message.contains(" rowid alias: ") {
-        true => Error::Refused(AMBIGUOUS.into()),
-        false => error,
+    if message.starts_with("cannot ") && message.contains(" rowid alias: ") {
+        Error::Refused(AMBIGUOUS.into())
+    } else {
+        error
     }
 }
 

@@ -39,9 +39,10 @@ const WARNING_DELAY: Duration = Duration::from_secs(10);
 
 /// How much must be returned before later writes, after a commit has changed the size of the free pages. A single deletion owes nothing.
 pub(crate) fn debt(before: u64, after: u64) -> u64 {
-    match SHORT_LIST.contains(&before) && SHORT_LIST.contains(&after) {
-        true => after.saturating_sub(before),
-        false => 0,
+    if SHORT_LIST.contains(&before) && SHORT_LIST.contains(&after) {
+        after.saturating_sub(before)
+    } else {
+        0
     }
 }
 
@@ -75,9 +76,10 @@ pub(crate) enum Load {
 
 impl Sizes {
     pub(crate) fn limit(&self) -> u64 {
-        match self.has_overflowed {
-            true => MIN_LIMIT,
-            false => (self.free.saturating_add(self.wal_file) / 4).clamp(MIN_LIMIT, MAX_LIMIT),
+        if self.has_overflowed {
+            MIN_LIMIT
+        } else {
+            (self.free.saturating_add(self.wal_file) / 4).clamp(MIN_LIMIT, MAX_LIMIT)
         }
     }
 
@@ -267,14 +269,13 @@ impl Schedule {
     /// How much to take off the end of the database. That passes through the WAL, so it waits while the WAL cannot start over. But a
     /// smaller database may be just what lets the checkpoint fit.
     pub(crate) fn vacuum(&self, sizes: &Sizes) -> Option<u64> {
-        let helps = match sizes.checkpoint_fits() {
-            true => {
-                self.can_start_over(sizes)
-                    || self
-                        .max_debt(sizes)
-                        .is_some_and(|limit| sizes.debt >= limit)
-            }
-            false => sizes.free >= MIN_LIMIT,
+        let helps = if sizes.checkpoint_fits() {
+            self.can_start_over(sizes)
+                || self
+                    .max_debt(sizes)
+                    .is_some_and(|limit| sizes.debt >= limit)
+        } else {
+            sizes.free >= MIN_LIMIT
         };
         let bytes = sizes.debt.clamp(sizes.step(), sizes.limit());
         (helps && sizes.unused >= sizes.step()).then(|| bytes.min(sizes.free / 4))

@@ -96,9 +96,10 @@ impl<P: Procedure> Worker<P> {
             }
             self.monitor.poll(sizes);
             self.file.close_idle_readers();
-            interval = match self.is_vacuuming {
-                true => VACUUM_INTERVAL,
-                false => INTERVAL,
+            interval = if self.is_vacuuming {
+                VACUUM_INTERVAL
+            } else {
+                INTERVAL
             };
         }
         self.monitor.stop();
@@ -195,9 +196,10 @@ impl<P: Procedure> Worker<P> {
         if !self.make_space()? {
             return Ok(false);
         }
-        let mode = match sizes.truncates() {
-            true => "TRUNCATE",
-            false => "RESTART",
+        let mode = if sizes.truncates() {
+            "TRUNCATE"
+        } else {
+            "RESTART"
         };
         let is_done = self.file.without_waiting(|db| {
             let mut is_busy = checkpoint(db, mode)?.is_busy;
@@ -211,11 +213,11 @@ impl<P: Procedure> Worker<P> {
             }
             Ok(!is_busy)
         })?;
-        match is_done {
-            true => self.schedule.started_over(),
-            false => self
-                .schedule
-                .waited_in_vain(self.began.elapsed(), sizes, wait),
+        if is_done {
+            self.schedule.started_over();
+        } else {
+            self.schedule
+                .waited_in_vain(self.began.elapsed(), sizes, wait);
         }
         Ok(is_done)
     }

@@ -116,9 +116,10 @@ impl<'r, 'a> Draw<'r, 'a> {
     fn recover(&mut self) -> Result<(), Failure> {
         use OtherHosts::{Returning, Unreachable, Wiped};
 
-        let others = match self.run.plan.real_transport && self.run.plan.heals() {
-            true => self.dice.pick(&[Wiped, Unreachable, Returning]),
-            false => Wiped,
+        let others = if self.run.plan.real_transport && self.run.plan.heals() {
+            self.dice.pick(&[Wiped, Unreachable, Returning])
+        } else {
+            Wiped
         };
         self.run
             .perform(Step::Recover(self.dice.below(RECOVER_CALLS), others))
@@ -439,13 +440,15 @@ impl<'r, 'a> Draw<'r, 'a> {
     fn scale(&mut self) -> Result<(), Failure> {
         let (dice, run) = (&mut self.dice, &mut *self.run);
         let node = NodeId(run.plan.initial_members as u64 + dice.below(run.plan.spares as u64));
-        let (step, timeouts) = match run.operator.voters.contains(&node) {
-            true => (
+        let (step, timeouts) = if run.operator.voters.contains(&node) {
+            (
                 Step::ScaleDown(node, dice.pick(&CRASHES)),
                 dice.pick(&[0, 10]),
-            ),
-            false if run.may_scale_up_elsewhere(node) => (Step::ScaleUpElsewhere(node), 0),
-            false => (Step::ScaleUp(node), 0),
+            )
+        } else if run.may_scale_up_elsewhere(node) {
+            (Step::ScaleUpElsewhere(node), 0)
+        } else {
+            (Step::ScaleUp(node), 0)
         };
         run.perform(step)?;
         let timeout = run.plan.timeout();

@@ -36,9 +36,10 @@ impl Draw<'_, '_> {
         for _ in 0..if self.is_brief() { 1 } else { voters.len() / 2 } {
             self.run.perform(Step::EndFaults)?;
             self.run.perform(Step::Wait(self.run.plan.timeout() * 8))?;
-            let faults = match voters.len() >= 5 && self.dice.one_in(2) {
-                true => self.hang_follower()?,
-                false => 1 + self.dice.below(voters.len().div_ceil(2) as u64),
+            let faults = if voters.len() >= 5 && self.dice.one_in(2) {
+                self.hang_follower()?
+            } else {
+                1 + self.dice.below(voters.len().div_ceil(2) as u64)
             };
             for _ in 0..faults {
                 let step = self.quiet_fault();

@@ -76,9 +76,10 @@ impl Client {
             }
         }
         if self.socket.take_if(|socket| socket.is_closed()).is_some() {
-            let reply = match is_orderly_stop {
-                true => Reply::Refused,
-                false => Reply::Unknown,
+            let reply = if is_orderly_stop {
+                Reply::Refused
+            } else {
+                Reply::Unknown
             };
             for (request, called) in self.waiting.drain(..) {
                 history.add(&request, called, reply, age)?;

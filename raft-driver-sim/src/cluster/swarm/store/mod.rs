@@ -381,9 +381,10 @@ impl<'a> Run<'a> {
         let (dice, locks) = (&mut self.dice, self.history.locks());
         if !self.is_busy || dice.one_in(4) {
             let time = Duration::from_millis(dice.pick(&[50, 700, 3_000, 9_000]));
-            return vec![match locks.is_empty() {
-                true => Request::Lock(dice.below(u64::MAX), time),
-                false => Request::IsLocked(dice.pick(&locks)),
+            return vec![if locks.is_empty() {
+                Request::Lock(dice.below(u64::MAX), time)
+            } else {
+                Request::IsLocked(dice.pick(&locks))
             }];
         }
         if dice.one_in(4) {

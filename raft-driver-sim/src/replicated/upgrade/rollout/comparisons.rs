@@ -109,9 +109,10 @@ impl<P: Default> Rollout<'_, P> {
             return Err(self.at.alarm_is_lost());
         }
         let fingerprint = |side: Side| self.references[side as usize].content.fingerprint();
-        match self.at.versions[0] == self.at.versions[1] && fingerprint(Old) != fingerprint(New) {
-            true => Err(self.at.fingerprints_differ()),
-            false => Ok(()),
+        if self.at.versions[0] == self.at.versions[1] && fingerprint(Old) != fingerprint(New) {
+            Err(self.at.fingerprints_differ())
+        } else {
+            Ok(())
         }
     }
 

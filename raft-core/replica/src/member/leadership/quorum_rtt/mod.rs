@@ -35,9 +35,12 @@ pub(crate) struct QuorumRtts {
 /// The round trip in which this member reaches a majority, given those to its peers.
 fn to_majority(cx: &Context, to_peer: impl Fn(NodeId) -> Option<Duration>) -> Option<Duration> {
     let members = cx.state().membership();
-    let round_trip = |id| match id == cx.id {
-        true => Some(Duration::ZERO),
-        false => to_peer(id),
+    let round_trip = |id| {
+        if id == cx.id {
+            Some(Duration::ZERO)
+        } else {
+            to_peer(id)
+        }
     };
     let mut round_trips: Vec<_> = members.voters().filter_map(round_trip).collect();
     round_trips.sort_unstable();
@@ -124,9 +127,10 @@ impl QuorumRtts {
     /// A follower probes the others, so that the verdict does not count on one that is [late](Peer::is_late).
     pub(super) fn watch_followers(&mut self, cx: &mut Context) {
         // A pause of either process also makes a response late, which the next one should correct soon.
-        let pause = match cx.voters().any(Peer::is_late) {
-            true => 1,
-            false => times::HANDSHAKE_TIMEOUTS,
+        let pause = if cx.voters().any(Peer::is_late) {
+            1
+        } else {
+            times::HANDSHAKE_TIMEOUTS
         };
         let latest = self.probed_at.max(self.watched_at);
         if let Some(leader) = cx.known_leader().filter(|_| !cx.leads())

@@ -276,15 +276,16 @@ impl Exports {
         cx.mark(Marker::ExportFailed);
         self.record_cost(cx, writing.duration(cx));
         let earlier = self.failed.as_ref().map(|failed| failed.errors);
-        let (errors, remedy) = match is_full(error) {
-            true => (
+        let (errors, remedy) = if is_full(error) {
+            (
                 0,
                 "free space for a copy of the database; another member waits for it",
-            ),
-            false => (
+            )
+        } else {
+            (
                 earlier.unwrap_or(0).saturating_add(1),
                 "fix the cause; another member waits for a copy of the database",
-            ),
+            )
         };
         if earlier.is_none() || errors == 1 {
             warn!(event = "export_failed", node = cx.id.0, %error, remedy);

@@ -329,9 +329,10 @@ impl Voters<'_> {
             1 => "1 failure".to_owned(),
             count => format!("{count} failures"),
         };
-        let text = match problems.is_empty() {
-            true => format!("healthy, tolerates {failures}"),
-            false => format!("degraded, tolerates {failures}: {}", problems.join("; ")),
+        let text = if problems.is_empty() {
+            format!("healthy, tolerates {failures}")
+        } else {
+            format!("degraded, tolerates {failures}: {}", problems.join("; "))
         };
         Verdict { text, tolerates }
     }

@@ -29,13 +29,13 @@ impl Components {
         if self.comparisons.awaited().is_none() {
             return;
         }
-        let obstacle = match self.has_state(cx) {
-            true => self
-                .snapshots
+        let obstacle = if self.has_state(cx) {
+            self.snapshots
                 .compaction
                 .is_writing()
-                .then_some(Compared::Busy),
-            false => Some(Compared::NoState),
+                .then_some(Compared::Busy)
+        } else {
+            Some(Compared::NoState)
         };
         self.comparisons
             .on_applying(cx, self.applier.applying().index, obstacle);

@@ -87,9 +87,10 @@ impl Components {
         let has_state = self.snapshots.has_state() && !cx.snapshot_kind.is_missing();
         if !cx.is_joining() && has_state && !self.is_removed() {
             // In an overload, requests and entries wait for the state machines, and a restart would not help.
-            match self.applier.backlog() > 0 && !self.health.lag.is_caught_up(cx, self.applied()) {
-                true => self.unanswered.clear(),
-                false => self.unanswered.submitted(cx, &request.bytes),
+            if self.applier.backlog() > 0 && !self.health.lag.is_caught_up(cx, self.applied()) {
+                self.unanswered.clear();
+            } else {
+                self.unanswered.submitted(cx, &request.bytes);
             }
             self.requests.push(cx, cx.id, request);
         }
@@ -162,9 +163,10 @@ impl Components {
                 || self
                     .space
                     .admit_entries(cx, usage, &message, bytes, awaits_in_vain));
-        match is_admitted {
-            true => cx.receive(from, Message::AppendEntries(message), contents),
-            false => send_queues::send_keepalive(cx, from),
+        if is_admitted {
+            cx.receive(from, Message::AppendEntries(message), contents)
+        } else {
+            send_queues::send_keepalive(cx, from)
         }
     }
 

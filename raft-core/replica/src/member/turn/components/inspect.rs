@@ -43,13 +43,15 @@ impl Components {
     /// A database without space may never catch up, and only an export from the streams can then help. So that follower reads on, and
     /// limits its backlog by dropping entries.
     pub(crate) fn accepts_streams(&self, cx: &Context) -> bool {
-        let waiting = match self.replay.is_under_way() {
-            true => self.log.entries().bytes(),
-            false => self.log.unsynced(),
+        let waiting = if self.replay.is_under_way() {
+            self.log.entries().bytes()
+        } else {
+            self.log.unsynced()
         };
-        let unapplied = match self.applier.awaits_space() {
-            true => 0,
-            false => self.applier.backlog(),
+        let unapplied = if self.applier.awaits_space() {
+            0
+        } else {
+            self.applier.backlog()
         };
         let backlog = (waiting + unapplied).max(self.snapshots.receiver.unwritten());
         !cx.node.is_stalled(cx.now) && (cx.leads() || backlog < cx.settings.limits.backlog)

@@ -47,9 +47,10 @@ fn slot(survey: &mut Survey, id: u64) -> &mut Option<Status> {
 }
 
 fn report(survey: &mut Survey, id: u64) -> &mut Status {
-    match survey.status.node_id.0 == id {
-        true => &mut survey.status,
-        false => slot(survey, id).as_mut().unwrap(),
+    if survey.status.node_id.0 == id {
+        &mut survey.status
+    } else {
+        slot(survey, id).as_mut().unwrap()
     }
 }
 

@@ -248,11 +248,11 @@ impl Supervisor {
 
     /// The child may succeed on another host, so this node transfers its leadership, and does not campaign for a while.
     fn back_off(&mut self, ending: &Ending, seen: &Observation) {
-        let delay = match seen.never_passed {
-            true => self
-                .backoff
-                .begin_after_failed_start(seen.now, ending.ran, seen.voters),
-            false => self.backoff.begin(seen.now, ending.ran),
+        let delay = if seen.never_passed {
+            self.backoff
+                .begin_after_failed_start(seen.now, ending.ran, seen.voters)
+        } else {
+            self.backoff.begin(seen.now, ending.ran)
         };
         let remedy = match ending.cause {
             None => "find out why the child process exited: it must stay in the foreground",

@@ -223,9 +223,10 @@ impl Host {
         let Job::Killing { lease_over, left } = self.job else {
             return;
         };
-        let end = match lease_over || self.main != Process::Dead {
-            true => End::LeaseOver,
-            false => End::Status(self.status.unwrap_or(KILLED)),
+        let end = if lease_over || self.main != Process::Dead {
+            End::LeaseOver
+        } else {
+            End::Status(self.status.unwrap_or(KILLED))
         };
         if self.is_program_dead() {
             (self.job, self.status) = (Job::None, None);

@@ -157,9 +157,10 @@ fn has_fault(world: &World) -> bool {
 
 /// The program runs, or would if the node were elected. No work may be pending, or a program that is restarted for ever would count.
 fn has_recovered(world: &World) -> bool {
-    let is_ready = match world.node.leads() {
-        true => world.node.is_active() && world.host.main != Process::Dead,
-        false => world.host.is_empty() && !world.is_used_up,
+    let is_ready = if world.node.leads() {
+        world.node.is_active() && world.host.main != Process::Dead
+    } else {
+        world.host.is_empty() && !world.is_used_up
     };
     is_ready && !world.node.is_unfit && !WORK.iter().any(|next| (next.is_possible)(world))
 }
