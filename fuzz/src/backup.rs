@@ -6,7 +6,8 @@ use raft_kv::backup::{Entry, Reader, Summary, cluster_of};
 pub fn check(bytes: &[u8]) {
     let _ = cluster_of(bytes);
     let mut summed = [bytes.trim_ascii(), b"\n"].concat();
-    let (keys, crc32) = (lines(&summed).count(), crc32fast::hash(&summed));
+    let keys = lines(&summed).count();
+    let crc32 = crc32fast::hash(&summed);
     summed.extend(format!("{{\"keys\":{keys},\"crc32\":{crc32}}}").bytes());
     for entries in [read(bytes), read(&summed)].into_iter().flatten() {
         assert_eq!(read(&write(&entries)), Some(entries));
@@ -53,7 +54,8 @@ fn read(file: &[u8]) -> Option<Vec<Entry>> {
 }
 
 fn write(entries: &[Entry]) -> Vec<u8> {
-    let (mut file, mut summary) = (Vec::new(), Summary::default());
+    let mut file = Vec::new();
+    let mut summary = Summary::default();
     // It serves as the cluster id and as the term.
     let number = entries.first().and_then(|entry| entry.expires);
     for entry in entries {

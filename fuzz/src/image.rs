@@ -93,7 +93,8 @@ where
     State<T>: Storage,
 {
     let image = [&[MARKER], content].concat();
-    let (mut state, mut rest) = (State(T::default()), &image[..]);
+    let mut state = State(T::default());
+    let mut rest = &image[..];
     state.restore(&mut rest).ok()?;
     Some((state.0, rest.len()))
 }

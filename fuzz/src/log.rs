@@ -132,7 +132,8 @@ impl Both {
     }
 
     fn take(&mut self, step: &Step) {
-        let (base, last) = (self.log.base(), self.last());
+        let base = self.log.base();
+        let last = self.last();
         let members = || Membership::new(&[ID]).expect("one voter");
         let done = match step {
             Step::Write {

@@ -48,10 +48,8 @@ struct New {
 pub fn check(bytes: &[u8]) {
     let bytes = &bytes[..bytes.len().min(MAX_INPUT)];
     let (removed, value) = Arbitrary::arbitrary(&mut Unstructured::new(bytes)).unwrap_or_default();
-    let (old, mut image) = (
-        Replica::open(State(Old { value, removed })).unwrap(),
-        Vec::new(),
-    );
+    let old = Replica::open(State(Old { value, removed })).unwrap();
+    let mut image = Vec::new();
     // The value may be too deep.
     if old.backup(None).unwrap()(&mut image).is_ok() {
         let mut new = Replica::open(State(New::default())).unwrap();

@@ -38,7 +38,9 @@ pub(crate) struct LogFields {
 
 impl Fields {
     pub(crate) fn message(self) -> Message {
-        let (term, round, nonce) = (Term(self.term), Round(self.number), self.number);
+        let term = Term(self.term);
+        let round = Round(self.number);
+        let nonce = self.number;
         let last_log = position(self.last_log.0, self.last_log.1);
         let index = LogIndex(self.entries.index);
         match self.kind % 9 {

@@ -122,11 +122,10 @@ impl Cluster {
     }
 
     fn step(&mut self, ticket: usize, [kind, which, place, value]: [u8; 4]) {
-        let (index, is_large) = (usize::from(which) % NODES, which >= 0x80);
-        let (node, other) = (
-            &mut self.hosts[index].node,
-            NodeId(u64::from(value) % NODES as u64),
-        );
+        let index = usize::from(which) % NODES;
+        let is_large = which >= 0x80;
+        let node = &mut self.hosts[index].node;
+        let other = NodeId(u64::from(value) % NODES as u64);
         if kind % 16 < 6 {
             self.open_tickets.insert(ticket);
         }
@@ -161,7 +160,8 @@ impl Cluster {
     fn restart(&mut self, index: usize, fault: Option<(u8, u8, bool)>) {
         let intact = self.hosts[index].records.clone();
         let damaged = fault.and_then(|(place, value, is_large)| {
-            let (mut records, nth) = (intact.clone(), usize::from(value) % intact.len());
+            let mut records = intact.clone();
+            let nth = usize::from(value) % intact.len();
             let mut bytes = records[nth].encode();
             damage(&mut bytes, place, value, is_large);
             records[nth] = decode_record(&bytes)?;

@@ -110,7 +110,9 @@ impl Node {
 
     fn send(&mut self, now: Duration) {
         self.sent += 1;
-        let (term, round, lease) = (Term(1), Round(self.sent), Duration::ZERO);
+        let term = Term(1);
+        let round = Round(self.sent);
+        let lease = Duration::ZERO;
         let packet = Packet::Message(Message::Heartbeat(Heartbeat { term, round, lease }));
         self.endpoint.send(now, self.peer, packet);
     }

@@ -85,7 +85,8 @@ fn changes_of_logs(name: &str) -> BTreeSet<&'static str> {
 }
 
 fn run_made_inputs(name: &str) {
-    let (target, seeds) = (target(name), seeds(name));
+    let target = target(name);
+    let seeds = seeds(name);
     let mut random = Random::new(0, Stream::Script);
     let count = match name {
         // Each input of these runs many commands, in code that is not optimized.
@@ -110,7 +111,8 @@ fn run_made_inputs(name: &str) {
 /// Changes some bytes of a seed, or replaces its end with that of another seed.
 fn mutate(seeds: &[(PathBuf, Vec<u8>)], random: &mut Random) -> Vec<u8> {
     let mut pick = || &seeds[random.below(seeds.len() as u64) as usize].1;
-    let (mut bytes, other) = (pick().clone(), pick());
+    let mut bytes = pick().clone();
+    let other = pick();
     if random.below(2) == 0 {
         let place = random.below(bytes.len() as u64 + 1) as usize;
         bytes.truncate(place);

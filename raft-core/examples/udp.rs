@@ -49,7 +49,8 @@ fn run() -> Result<(), Box<dyn Error>> {
     let own = address(id);
     let mut socket =
         UdpSocket::bind(own).map_err(|error| format!("cannot listen on {own}: {error}"))?;
-    let (mut poll, mut ready) = (Poll::new()?, Events::with_capacity(1));
+    let mut poll = Poll::new()?;
+    let mut ready = Events::with_capacity(1);
     let registry = poll.registry();
     registry.register(&mut socket, Token(0), Interest::READABLE)?;
     let dir = PathBuf::from(format!("udp-{}", own.port()));

@@ -27,7 +27,8 @@ pub(crate) fn on_append_entries(
     }
     if request.term < raft.state.hard.current_term {
         // "1. Reply false if term < currentTerm."
-        let (prev, hint) = (request.prev_log.index, LogPosition::default());
+        let prev = request.prev_log.index;
+        let hint = LogPosition::default();
         let result = AppendResult::Refused { prev, hint };
         // Do not echo the round. The sender may also be the leader of the current term. It would mistake a round of its earlier term for a
         // recent one, and conclude from the rejection that this node has lost entries.
@@ -108,7 +109,8 @@ fn take_entries(
         if request.compacted {
             fetch_snapshot(from, prev, actions);
         }
-        let (prev, hint) = (prev.index, log.last_possible_match(prev));
+        let hint = log.last_possible_match(prev);
+        let prev = prev.index;
         let result = AppendResult::Refused { prev, hint };
         refuse_entries(raft, from, request.round, result, actions);
         return Ok(());
@@ -214,7 +216,8 @@ fn write(
     let Some(after) = log.position(equal).filter(|_| count > 0) else {
         return Ok(());
     };
-    let (entries, change) = (Entries { term, count }, request.change);
+    let entries = Entries { term, count };
+    let change = request.change;
     let possible = |change| {
         log.members_at(equal, members)
             .is_some_and(|membership| membership.check(change).is_ok())

@@ -315,7 +315,8 @@ impl fmt::Display for ConfigError {
                 value,
                 election_timeout,
             } => {
-                let (least, most) = (Config::MIN_HEARTBEAT, election_timeout / 3);
+                let least = Config::MIN_HEARTBEAT;
+                let most = election_timeout / 3;
                 write!(
                     f,
                     "heartbeat_interval: {value:?} is not between {least:?} and {most:?}, \
@@ -334,7 +335,8 @@ impl fmt::Display for ConfigError {
                 )
             }
             ConfigError::Turn { value } => {
-                let (Turn { index, of }, most) = (value, MAX_MEMBERS);
+                let Turn { index, of } = value;
+                let most = MAX_MEMBERS;
                 write!(
                     f,
                     "turn: index {index} must be below the number of ranges ({of}), which must be at most {most}"

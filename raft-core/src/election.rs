@@ -117,7 +117,8 @@ fn begin_candidacy(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
 /// whose timeout expires a few milliseconds later, could make the election fail.
 pub(crate) fn request_votes(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     raft.awaits_turn = false;
-    let (term, last_log) = (raft.state.hard.current_term, raft.state.last_log());
+    let term = raft.state.hard.current_term;
+    let last_log = raft.state.last_log();
     let (granted, message) = match &raft.state.role {
         Role::PreCandidate(pre_candidate) => {
             let Some(prospective_term) = term.next() else {

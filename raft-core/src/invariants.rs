@@ -146,7 +146,8 @@ impl State {
         let Some(replication) = &leader.replication else {
             return false;
         };
-        let (members, progress) = (&self.membership, &replication.progress);
+        let members = &self.membership;
+        let progress = &replication.progress;
         let last = log.last().index;
         let own = members
             .slot_of(config.id)

@@ -313,7 +313,8 @@ impl Log {
 
     /// Whether the indexes, terms and membership changes are consistent. `members` is the current membership.
     pub(crate) fn is_sound(&self, members: &Membership) -> bool {
-        let (base, last) = (self.base, self.last);
+        let base = self.base;
+        let last = self.last;
         let indexes = [base.index, self.commit, self.verified, last.index];
         let before = Run {
             first: base.index,

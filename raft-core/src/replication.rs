@@ -99,7 +99,8 @@ pub(crate) fn lead_entries(
     if count == 0 {
         return Ok(());
     }
-    let (entries, prev_log) = (Entries { term, count }, log.last());
+    let entries = Entries { term, count };
+    let prev_log = log.last();
     if log.append(entries, change, members).is_err() {
         return Err(ProposalRefusal::LogFull);
     }
@@ -164,7 +165,8 @@ pub(crate) fn extend_proposal(
     let Some(replication) = &mut leader.replication else {
         return false;
     };
-    let (progress, next) = (replication.progress.as_mut_slice(), log.last().index.next());
+    let progress = replication.progress.as_mut_slice();
+    let next = log.last().index.next();
     let last = LogIndex(log.last().index.0.saturating_add(count.into()));
     let window = u64::from(raft.config.window);
     let fits = |progress: &Progress| progress.next != next || last.0 - progress.matched.0 <= window;
@@ -296,7 +298,8 @@ fn probe(raft: &mut Raft<impl Rng>, slot: usize, with_entries: bool, actions: &m
     message.prev_log = prev_log;
     message.compacted = progress.mode == SendMode::Snapshot;
     if with_entries && progress.next <= log.last().index {
-        let (members, window) = (&raft.state.membership, raft.config.window);
+        let members = &raft.state.membership;
+        let window = raft.config.window;
         let (entries, change) = log.entries_from(progress.next, window, members);
         message.entries = entries;
         message.change = change;
@@ -336,7 +339,8 @@ pub(crate) fn on_append_entries_response(
     response: &AppendEntriesResponse,
     actions: &mut Actions,
 ) -> Result<(), DropReason> {
-    let (current_term, round) = (raft.state.hard.current_term, raft.state.round);
+    let current_term = raft.state.hard.current_term;
+    let round = raft.state.round;
     if response.term > current_term {
         raft.learn_term(response.term, actions);
         return Ok(());
@@ -415,7 +419,8 @@ pub(crate) fn forget_progress(raft: &mut Raft<impl Rng>, follower: NodeId) {
 /// Initializes the leader's state for a newly added learner, and stops streaming to a demoted voter, which is [held back](is_held_back).
 #[cold]
 fn change_followers(raft: &mut Raft<impl Rng>, change: Change, actions: &mut Actions) {
-    let (members, log) = (&raft.state.membership, &raft.state.log);
+    let members = &raft.state.membership;
+    let log = &raft.state.log;
     let (Role::Leader(leader), Some(log)) = (&mut raft.state.role, log) else {
         return;
     };

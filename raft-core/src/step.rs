@@ -81,7 +81,8 @@ impl<R: Rng> Raft<R> {
             snapshot,
             commit,
         } = log;
-        let (log, no_tail) = (Some(Box::new(log)), LogPosition::default());
+        let log = Some(Box::new(log));
+        let no_tail = LogPosition::default();
         let (mut raft, mut actions) = Self::start(config, hard_state, members, log, no_tail, rng)?;
         if let Some((position, members)) = snapshot {
             snapshots::snapshot_received(&mut raft, position, members, &mut actions);

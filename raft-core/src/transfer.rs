@@ -82,7 +82,8 @@ pub(crate) fn continue_transfer(raft: &mut Raft<impl Rng>, actions: &mut Actions
 
 /// The allowance for slow disks and links is for a target that responds. A dead one would block proposals for all of that time.
 fn hurry_if_target_is_silent(raft: &mut Raft<impl Rng>) {
-    let (round, timeout) = (raft.state.round.0, u64::from(raft.config.rounds_in_timeout));
+    let round = raft.state.round.0;
+    let timeout = u64::from(raft.config.rounds_in_timeout);
     let Role::Leader(leader) = &mut raft.state.role else {
         return;
     };

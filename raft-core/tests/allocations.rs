@@ -21,7 +21,8 @@ fn allocations(mut step: impl FnMut(u64, &mut Actions)) -> u64 {
 fn a_follower_responds_to_heartbeats_without_an_allocation() {
     let mut follower = Node::new(2, 3).raft;
     let counted = allocations(|round, actions| {
-        let (from, message) = (NodeId(1), heartbeat(1, round));
+        let from = NodeId(1);
+        let message = heartbeat(1, round);
         follower.step_into(Event::Receive { from, message }, actions);
         assert!(matches!(actions.last(), Some(Action::Send { .. })));
     });
@@ -32,7 +33,8 @@ fn a_follower_responds_to_heartbeats_without_an_allocation() {
 fn a_leader_of_three_starts_rounds_without_an_allocation() {
     let mut leader = Node::new(1, 3).leader().raft;
     let counted = allocations(|_, actions| {
-        let (timer, number) = (Heartbeat, leader.armed(Heartbeat).unwrap());
+        let timer = Heartbeat;
+        let number = leader.armed(Heartbeat).unwrap();
         leader.step_into(Event::TimerFired { timer, number }, actions);
         assert_eq!(actions.len(), 4);
     });
@@ -122,7 +124,8 @@ fn carry_out(drivers: &mut Drivers, place: usize) {
                     Message::AppendEntries(request) => request.entries.count,
                     _ => 0,
                 };
-                let (from, to) = (NodeId(place as u64 + 1), to.0 as usize - 1);
+                let from = NodeId(place as u64 + 1);
+                let to = to.0 as usize - 1;
                 let _ = drivers[to].receive(from, message, count);
                 carry_out(drivers, to);
             }

@@ -127,7 +127,8 @@ impl Cluster {
             }
             _ => panic!("unexpected output: {line}"),
         };
-        let (term, leader) = (term.parse().unwrap(), leader.parse().unwrap());
+        let term = term.parse().unwrap();
+        let leader = leader.parse().unwrap();
         let first = *self.leaders.entry(term).or_insert(leader);
         assert_eq!(first, leader, "two leaders in term {term}");
         self.views.insert(id.parse().unwrap(), (term, leader));

@@ -205,8 +205,10 @@ impl Wake for Unpark {
 fn measure_futures(member: &Replicated<Register>, futures: usize) {
     let waker = Arc::new(Unpark(std::thread::current())).into();
     let mut context = Context::from_waker(&waker);
-    let (mut in_flight, mut times) = (VecDeque::new(), Vec::new());
-    let (began, time) = (Instant::now(), row_time());
+    let mut in_flight = VecDeque::new();
+    let mut times = Vec::new();
+    let began = Instant::now();
+    let time = row_time();
     let mut now = began;
     loop {
         while in_flight.len() < futures && now < began + time {

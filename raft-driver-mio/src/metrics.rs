@@ -81,7 +81,8 @@ impl Handle {
 
 /// `status` is `None` if the node's event loop does not respond.
 fn render(node: &Handle, status: Option<&Status>) -> String {
-    let (latest, program) = (node.latest(), node.program());
+    let latest = node.latest();
+    let program = node.program();
     let mut text = MetricsWriter::new(node);
     let active = node.serving().is_some();
     text.value("is_leader", "Whether the node is active.", u8::from(active));
@@ -175,7 +176,8 @@ fn render_log(text: &mut MetricsWriter, log: &Value) {
     }
     let help = "Whether this node or a peer hears a second cluster of the same name.";
     text.value("other_cluster", help, !log["other_cluster"].is_null());
-    let (holders, one) = (log["version_held_by"].as_array(), json!(1));
+    let holders = log["version_held_by"].as_array();
+    let one = json!(1);
     let holders = holders.into_iter().flatten();
     let holders: Vec<_> = holders
         .map(|id| (format!(",member=\"{id}\""), &one))
@@ -224,7 +226,8 @@ pub struct MetricsWriter {
 impl MetricsWriter {
     /// An empty text, whose samples name this node and its cluster.
     pub fn new(node: &Handle) -> MetricsWriter {
-        let (cluster, id) = (node.latest().cluster, node.id());
+        let cluster = node.latest().cluster;
+        let id = node.id();
         let common = format!("cluster=\"{cluster}\",node=\"{id}\"");
         let out = String::new();
         MetricsWriter { out, common }
@@ -277,7 +280,8 @@ impl MetricsWriter {
             let labels = format!("{labels},le=\"{bound}\"");
             self.sample(&bucket, &labels, &timings["buckets"][index]);
         }
-        let (sum, count) = (&timings["sum"], &timings["count"]);
+        let sum = &timings["sum"];
+        let count = &timings["count"];
         self.sample(&bucket, &format!("{labels},le=\"+Inf\""), count);
         self.sample(&format!("{name}_sum"), labels, sum);
         self.sample(&format!("{name}_count"), labels, count);

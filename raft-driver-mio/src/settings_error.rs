@@ -129,7 +129,8 @@ impl SettingsError {
             Insecure, KeyFile, KillDelay, Peer, Prefer, StateDir, TakeBack,
         ]
         .map(&spell);
-        let (least, most) = (Config::MIN_HEARTBEAT, Config::MAX_ELECTION_TIMEOUT);
+        let least = Config::MIN_HEARTBEAT;
+        let most = Config::MAX_ELECTION_TIMEOUT;
         let no_key = |verb| {
             format!(
                 "there is no key: create one with Keyring::write_new and {verb} every node with {keys}, or allow \

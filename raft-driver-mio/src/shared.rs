@@ -395,7 +395,8 @@ impl Shared {
     pub(crate) fn status(&self) -> Status {
         let watched = lock(&self.watched);
         // The age is taken under the lock, so that the next write also finds a stale status stale.
-        let (status, age) = (watched.status.clone(), watched.written.elapsed());
+        let status = watched.status.clone();
+        let age = watched.written.elapsed();
         let program_health = watched.program_health.clone();
         drop(watched);
         // The lease may belong to another term if leadership changed after the status was copied.

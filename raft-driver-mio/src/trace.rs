@@ -118,7 +118,8 @@ struct Writer {
 
 impl Writer {
     fn open(path: &Path, header: String, max: u64) -> io::Result<Writer> {
-        let (existed, owner) = (path.exists(), Owner::of(path));
+        let existed = path.exists();
+        let owner = Owner::of(path);
         let file = OpenOptions::new().create(true).append(true).open(path)?;
         if !existed {
             owner.give(path);
@@ -257,7 +258,8 @@ mod tests {
         }
         drop(sender);
         writer.write_all(&receiver).expect("free space");
-        let (now, aside) = (lines(&path), lines(&dir.path().join("trace.1")));
+        let now = lines(&path);
+        let aside = lines(&dir.path().join("trace.1"));
         assert_eq!(now[0], serde_json::json!({}));
         assert_eq!(aside[0], serde_json::json!({}));
         assert_eq!(now.last().map(|line| &line["t"]), Some(&29.into()));

@@ -100,7 +100,8 @@ pub fn linearizable<S: Clone + Hash, I, O>(
         let set = frame.set ^ hash(&index);
         if seen.insert(hash(&(set, &state))) {
             done[index] = true;
-            let (start, responses) = (frame.start, frame.responses);
+            let start = frame.start;
+            let responses = frame.responses;
             stack.push(Frame {
                 state,
                 ran: Some(index),

@@ -182,7 +182,8 @@ fn a_correct_service_passes_and_every_variant_has_an_effect_in_ci() {
     for coverage in [check.run(), check.run_upgrade_from(&hall::<1>(Bug::None))] {
         let coverage = coverage.unwrap();
         assert!(coverage.without_effect().is_empty(), "{coverage}");
-        let (runs, changes) = (coverage.runs("Confirm"), coverage.changes("Confirm"));
+        let runs = coverage.runs("Confirm");
+        let changes = coverage.changes("Confirm");
         assert!((runs / 2..runs).contains(&changes), "{coverage}");
     }
 }

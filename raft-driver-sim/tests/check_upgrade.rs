@@ -50,7 +50,8 @@ impl StateMachine for Old {
 }
 
 fn old_command(random: &mut Random) -> OldCommand {
-    let (item, amount) = (random.below(4) as u8, random.below(100));
+    let item = random.below(4) as u8;
+    let amount = random.below(100);
     match random.below(2) {
         0 => OldCommand::Deliver { item, amount },
         _ => OldCommand::Sell { item },
@@ -259,7 +260,8 @@ fn each_binary_must_load_the_other_s_state() {
 
 #[test]
 fn a_command_must_keep_its_fields() {
-    let (one, two) = (One { size: 1 }, Two { size: 1, weight: 2 });
+    let one = One { size: 1 };
+    let two = Two { size: 1, weight: 2 };
     assert_names(
         change_of_command(two.clone(), one.clone()),
         &["the new binary cannot read", "`weight`"],
@@ -375,7 +377,8 @@ impl<const VERSION: u32> Database for Tables<VERSION> {
         }
         self.tables = tables;
         let stored = &mut *self.place.borrow_mut();
-        (stored.0.1, stored.1) = (self.tables.clone(), progress.clone());
+        stored.0.1 = self.tables.clone();
+        stored.1 = progress.clone();
         Ok(())
     }
 
@@ -454,7 +457,8 @@ impl<const VERSION: u32> StateMachine for Sum<VERSION> {
         let is_new = at.version >= 2
             || VERSION == 3 && makes(DropsTheOldBranch)
             || VERSION == 2 && makes(ChangesLate) && self.1 >= 1_000;
-        (self.0, self.1) = (self.0 + (amount << u8::from(is_new)), self.1 + 1);
+        self.0 += (amount << u8::from(is_new));
+        self.1 += 1;
         Ok(self.0)
     }
 }
@@ -487,9 +491,8 @@ where
         + 'static,
 {
     MISTAKE.set(mistake);
-    let (old, amount) = (Sum::<FROM>::default(), |random: &mut Random| {
-        random.below(9)
-    });
+    let old = Sum::<FROM>::default();
+    let amount = |random: &mut Random| random.below(9);
     check_upgrade(old, amount, New::default(), amount, seed..seed + 1)
 }
 
@@ -554,10 +557,8 @@ impl<A: From<u64> + Clone + Send + Serialize + serde::de::DeserializeOwned + 'st
 
 #[test]
 fn a_number_that_the_new_type_takes_for_a_variant_is_another_result() {
-    let (old, new) = (
-        Echo::<u64>::default(),
-        Echo::<Counted>(std::marker::PhantomData),
-    );
+    let old = Echo::<u64>::default();
+    let new = Echo::<Counted>(std::marker::PhantomData);
     let result = check_upgrade(old, |_| 0, new, |_| 0, SEEDS);
     assert_names(result, &["has the result", "encoded form"]);
 }

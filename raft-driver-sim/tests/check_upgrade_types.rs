@@ -77,7 +77,8 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned> StateMachine for Greatest<T>
 
 #[test]
 fn a_changed_order_is_among_the_causes_of_another_effect() {
-    let (old, new) = (Greatest::default(), Greatest::default());
+    let old = Greatest::default();
+    let new = Greatest::default();
     let result = check_upgrade(
         old,
         |random| random.below(9),

@@ -78,7 +78,8 @@ pub(crate) fn inert<const BINARY: usize>(
 }
 
 fn upgrade(old: [Value; 2], new: [Value; 2]) -> Result<(), CheckFailure> {
-    let ((old, old_command), (new, new_command)) = (parts::<OLD>(old), parts::<NEW>(new));
+    let (old, old_command) = parts::<OLD>(old);
+    let (new, new_command) = parts::<NEW>(new);
     check_upgrade(
         old,
         |_| old_command.clone(),

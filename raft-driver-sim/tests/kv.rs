@@ -44,7 +44,8 @@ impl StateMachine for FirstStore {
 #[test]
 fn the_store_can_be_upgraded_from_version_1_and_go_back() {
     let command = |random: &mut Random| {
-        let (key, value) = (random.below(4), random.below(100));
+        let key = random.below(4);
+        let value = random.below(100);
         let line = match random.below(5) {
             0 => format!("SET {key} {value} PX 5000\n"),
             1 => format!("MSET {key} {value} 0 text\n"),

@@ -83,7 +83,8 @@ fn a_timeline_shows_whether_heartbeats_postpone_elections() {
 fn a_crash_ends_the_role_the_timers_and_the_lease() {
     let (timeline, _) = timeline("leader-crash");
     let leaders = leaders(&timeline);
-    let ((first, old), (second, new)) = (leaders[0], leaders[1]);
+    let (first, old) = leaders[0];
+    let (second, new) = leaders[1];
     assert!(first < second && old != new, "{leaders:?}");
     let crash = 1_000_000_000;
     let back = 1_900_000_000;
@@ -280,9 +281,11 @@ fn replicating(seed: u64) -> World<Recorder> {
 
 #[test]
 fn a_raised_term_is_read_from_a_trace_also_in_the_form_of_0_1_8() {
-    let (settings, node) = (Settings::default(), NodeId(0));
+    let settings = Settings::default();
+    let node = NodeId(0);
     let world = World::new(&settings, 1).unwrap();
-    let (mut recorder, at_least) = (Recorder::default(), raft_core::Term(7));
+    let mut recorder = Recorder::default();
+    let at_least = raft_core::Term(7);
     let event = raft_core::Event::RaiseTerm { at_least };
     recorder.observe(world.now(), node, Observation::Event(&event));
     recorder.observe(

@@ -135,7 +135,8 @@ impl StateMachine for WithHeader {
 
 impl Storage for WithHeader {
     fn image(&self) -> io::Result<WriteImage> {
-        let (header, list) = (self.1, self.0.image()?);
+        let header = self.1;
+        let list = self.0.image()?;
         Ok(Box::new(move |to| to.write_all(&[header]).and(list(to))))
     }
 

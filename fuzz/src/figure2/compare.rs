@@ -124,7 +124,8 @@ impl Pair {
             });
             responses.collect()
         };
-        let (sent, expected) = (responses(&sent), responses(expected));
+        let sent = responses(&sent);
+        let expected = responses(expected);
         let commits = |action: &Action| matches!(action, Action::Log(LogAction::Commit { .. }));
         let only_commits = sent.is_empty() && actions.iter().any(commits);
         assert!(
@@ -148,7 +149,8 @@ impl Pair {
     }
 
     pub(super) fn compare_states(&self, after: &dyn core::fmt::Debug) {
-        let (state, model) = (self.raft.state(), &self.model);
+        let state = self.raft.state();
+        let model = &self.model;
         let voters: Vec<NodeId> = state.membership().voters().collect();
         let (is, votes) = match state.role() {
             Role::Follower(_) => (Is::Follower, Vec::new()),
@@ -196,7 +198,8 @@ impl Pair {
 
     /// A leader commits exactly what Figure 2 commits. A follower may know more, and a new leader remembers that.
     pub(super) fn compare_commit(&self) {
-        let (commit, model) = (self.raft.state().commit().0, &self.model);
+        let commit = self.raft.state().commit().0;
+        let model = &self.model;
         assert!(commit >= model.commit_index, "entries are not committed");
         if model.is == Is::Leader && model.term_at(commit) == Some(model.current_term) {
             assert_eq!(commit, model.commit_index, "commitIndex differs");

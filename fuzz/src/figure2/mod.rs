@@ -380,7 +380,8 @@ fn members(nodes: u64) -> Membership {
 fn restore(id: Id, nodes: u64, options: Options, disk: &Disk) -> (Raft<Random>, Actions) {
     let mut log = StoredLog::new(members(nodes));
     for entry in &disk.log {
-        let (term, count) = (Term(entry.term), 1);
+        let term = Term(entry.term);
+        let count = 1;
         let read = log.append(Entries { term, count }, None);
         read.expect("a node reads the log that it wrote");
     }

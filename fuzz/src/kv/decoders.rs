@@ -59,7 +59,8 @@ where
 {
     let mut replica = Replica::open(S::default()).unwrap();
     let mut apply = |index, request: &[u8]| {
-        let (term, index) = (Term(1), LogIndex(index));
+        let term = Term(1);
+        let index = LogIndex(index);
         let stamp = Stamp {
             version: S::VERSION,
             ..Stamp::default()

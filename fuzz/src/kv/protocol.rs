@@ -40,7 +40,8 @@ pub fn check(bytes: &[u8]) {
 
 /// The member refuses all reads and writes, so no response depends on how commands share log entries.
 fn converse(limits: Limits, bytes: &[u8], packet: usize) -> Vec<Response> {
-    let (mut client, mut output) = (connect(limits), Vec::new());
+    let mut client = connect(limits);
+    let mut output = Vec::new();
     let refusal = || CommandError::Refused(Refusal::Removed);
     for packet in bytes.chunks(packet) {
         client.receive(packet);

@@ -23,7 +23,8 @@ const HONEST_STEPS: [Step; 5] = [
 /// Each record has a byte for its kind and one for its argument. A forgery continues with a length and that many bytes, and a
 /// corruption with an offset, a length and that many bytes.
 pub(super) fn forge_packets(disks: Prepared, input: &[u8]) -> Cluster {
-    let (mut cluster, mut input) = (disks.cluster(), Unstructured::new(input));
+    let mut cluster = disks.cluster();
+    let mut input = Unstructured::new(input);
     cluster.history.has_liar = true;
     cluster.start_all();
     cluster.turns_left = MAX_TURNS / 2;
@@ -107,7 +108,8 @@ fn corrupt(cluster: &mut Cluster, choice: u8, offset: usize, bytes: &[u8]) {
 
 /// Each record has a byte for the file, two for the offset, a length and that many bytes. Without bytes, it truncates the file.
 pub(super) fn damage_files(input: &[u8]) {
-    let (mut cluster, mut input) = (Prepared::Compacted.cluster(), Unstructured::new(input));
+    let mut cluster = Prepared::Compacted.cluster();
+    let mut input = Unstructured::new(input);
     let node = &mut cluster.nodes[1];
     let mut files = node.disk.files("");
     files.retain(|(_, length)| *length > 0);
@@ -134,7 +136,8 @@ fn only_a_packet_with_a_header_reaches_the_core() {
     use raft_core::message::RequestVote;
     use raft_core::{LogPosition, Message, Term};
 
-    let (mut cluster, term) = (Prepared::Bootstrapped.cluster(), Term(99));
+    let mut cluster = Prepared::Bootstrapped.cluster();
+    let term = Term(99);
     cluster.start_all();
     cluster.run_for(10 * ELECTION_TIMEOUT);
     let request = Packet::Message(Message::RequestVote(RequestVote {

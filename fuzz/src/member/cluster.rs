@@ -243,7 +243,8 @@ impl Cluster {
     /// Delivers the packet at this position of the network.
     pub(super) fn deliver(&mut self, position: usize) {
         let Transit { from, to, payload } = self.network.in_flight.remove(position);
-        let (sender, receiver) = (self.nodes[from].id, self.nodes[to].id);
+        let sender = self.nodes[from].id;
+        let receiver = self.nodes[to].id;
         let link = |peer, event| Input::Link { peer, event };
         match payload {
             _ if !self.knows(to, sender) => {
@@ -336,7 +337,8 @@ impl Cluster {
 
     /// Writes through a node, and waits for the acknowledgement.
     pub(super) fn write_and_wait(&mut self, node: usize, padding: usize) {
-        let (before, until) = (self.history.observed(), self.now + Duration::from_secs(20));
+        let before = self.history.observed();
+        let until = self.now + Duration::from_secs(20);
         self.write(node, padding);
         while self.history.observed() == before {
             assert!(self.advance(until), "a write is never acknowledged");

@@ -109,7 +109,8 @@ impl History {
 
     /// A restarted member must still have every vote and entry that it has acknowledged.
     pub(super) fn started(&self, member: &Member) {
-        let (disk, state) = (disk_id(member), member.state());
+        let disk = disk_id(member);
+        let state = member.state();
         let term = state.current_term();
         self.require(
             self.votes.get(&disk) <= Some(&(term, state.voted_for())),

@@ -87,8 +87,10 @@ impl Node {
         settings.peers = peers.map(|peer| (peer, address(peer))).collect();
         settings.address = Some(address(self.id));
         let limits = &mut settings.limits;
-        (limits.log, limits.packet) = (1024, 128);
-        (limits.backlog, limits.uncommitted) = (2048, 2048);
+        limits.log = 1024;
+        limits.packet = 128;
+        limits.backlog = 2048;
+        limits.uncommitted = 2048;
         let disk = Arc::new(self.disk.clone());
         open(settings, disk, Journal::default(), Box::new(random), now)
     }

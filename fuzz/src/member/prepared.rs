@@ -73,7 +73,8 @@ impl Prepared {
             }
         }
         cluster.history = template.history.clone();
-        (cluster.starts, cluster.was_wiped) = (template.starts, template.was_wiped);
+        cluster.starts = template.starts;
+        cluster.was_wiped = template.was_wiped;
         cluster
     }
 

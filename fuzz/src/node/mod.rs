@@ -100,7 +100,8 @@ fn restore(
     seed: u16,
 ) -> Result<(TestedNode, Expected), RestoreError> {
     let random = || Random::new(seed.into(), Stream::Script);
-    let (config, members) = (config.clone(), members.clone());
+    let config = config.clone();
+    let members = members.clone();
     let expected = Expected::restore(config.clone(), members.clone(), disk, random())?;
     let node = match &disk.log {
         Some(log) => Engine::restore_with_log(config, disk.state, log.durable.found(), random())?,
@@ -380,7 +381,8 @@ impl<O: Observer> World<O> {
                 Some(time)
             }
         };
-        let (node, expected) = (&self.node, &self.expected);
+        let node = &self.node;
+        let expected = &self.expected;
         assert_eq!(node.raft().state(), expected.raft.state());
         assert_eq!(node.lease().valid_at(self.now), expected.lease_at(self.now));
         assert_eq!(node.lease().ends(), expected.lease_end);
@@ -439,7 +441,8 @@ impl<O: Observer> World<O> {
 
     /// "Updated on stable storage before responding to RPCs", and one vote in a term.
     fn check_send(&mut self, to: NodeId, message: &Message) {
-        let (id, disk) = (self.config.id(), self.disk.state);
+        let id = self.config.id();
+        let disk = self.disk.state;
         assert_ne!(to, id, "a message to itself");
         let (term, candidate) = match message {
             Message::RequestVote(request) => (request.term, id),

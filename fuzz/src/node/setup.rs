@@ -165,7 +165,8 @@ impl Found {
         let mut log = Log::behind(base, Some(members.clone()));
         let mut stored = StoredLog::behind(base, members.clone());
         for run in runs {
-            let (term, count) = (Term(run.term.into()), run.count.0);
+            let term = Term(run.term.into());
+            let count = run.count.0;
             let entries = raft_core::log::Entries { term, count };
             let change = run.change.0.map(|(kind, id)| change(kind, id.into()));
             match stored.append(entries, change) {

@@ -124,7 +124,8 @@ mod tests {
     #[test]
     fn a_link_local_address_may_name_its_interface() {
         let text = "[fe80::1%eth0.5]:7400";
-        let (host, port) = ("fe80::1%eth0.5".to_owned(), 7400);
+        let host = "fe80::1%eth0.5".to_owned();
+        let port = 7400;
         let address = PeerAddress::Name { host, port };
         assert_eq!(address.to_string(), text);
         assert_eq!(text.parse(), Ok(address));

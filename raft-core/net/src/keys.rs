@@ -87,7 +87,8 @@ impl Keyring {
     /// is safe to show.
     pub fn fingerprints(&self) -> impl Iterator<Item = u32> {
         self.iter().map(|key| {
-            let (nonce, mut bytes) = (XNonce::from(FINGERPRINT_NONCE), [0; 4]);
+            let nonce = XNonce::from(FINGERPRINT_NONCE);
+            let mut bytes = [0; 4];
             // This fails only for a message of many gigabytes.
             let _ = key
                 .cipher

@@ -134,7 +134,8 @@ fn replace_node_keys(test: &mut Scripted, keys: Keyring) {
 #[test]
 fn datagrams_encrypted_with_a_removed_key_are_dropped() {
     let mut test = Scripted::connected();
-    let (old, new) = ((4, 0x44), (5, 0x55));
+    let old = (4, 0x44);
+    let new = (5, 0x55);
     test.peer.replace_keys(Some(keyring(&[old])));
     for keys in [&[old][..], &[new, old]] {
         replace_node_keys(&mut test, keyring(keys));

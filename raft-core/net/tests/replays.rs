@@ -20,7 +20,8 @@ fn record_each_kind(test: &mut Scripted, term: Term) -> Vec<Vec<u8>> {
 /// Checks that the node drops every replay as stale, without a change of state.
 #[track_caller]
 fn assert_stale(test: &mut Scripted, recordings: &[Vec<u8>], replays: u64) {
-    let (before, stale) = (test.decisions(), test.stale());
+    let before = test.decisions();
+    let stale = test.stale();
     for _ in 0..replays {
         test.deliver(recordings);
     }

@@ -72,7 +72,8 @@ impl Scripted {
     }
 
     pub(crate) fn decisions(&self) -> Decisions {
-        let (member, view) = (self.node().member(), self.view());
+        let member = self.node().member();
+        let view = self.view();
         Decisions {
             term: view.term,
             voted_for: view.voted_for,
@@ -162,7 +163,8 @@ pub(crate) fn heartbeat(term: Term, round: u64) -> Message {
 /// One message of each kind. In this order they make the node follow, vote, follow again, and campaign for `term` + 2.
 pub(crate) fn each_kind(term: Term) -> [Message; 9] {
     let next = Term(term.0 + 1);
-    let (last_log, nonce) = (Default::default(), 1);
+    let last_log = Default::default();
+    let nonce = 1;
     [
         heartbeat(term, 1),
         Message::RequestPreVote(RequestPreVote {

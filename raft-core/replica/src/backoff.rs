@@ -30,7 +30,8 @@ mod tests {
 
     #[test]
     fn a_wait_doubles_up_to_its_limit_until_it_is_reset() {
-        let (mut backoff, second) = (Backoff::<2>::default(), Duration::from_secs(1));
+        let mut backoff = Backoff::<2>::default();
+        let second = Duration::from_secs(1);
         for seconds in [1, 2, 4, 4] {
             assert_eq!(backoff.of(second), seconds * second);
             backoff.double();

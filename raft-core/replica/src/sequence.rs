@@ -54,7 +54,8 @@ mod tests {
 
     #[test]
     fn a_request_follows_only_its_own_predecessor_of_the_same_term() {
-        let (mut proposed, [a, b]) = (Proposed::default(), [1, 2].map(NodeId));
+        let mut proposed = Proposed::default();
+        let [a, b] = [1, 2].map(NodeId);
         let sequence = |number, follows| Sequence { number, follows };
         assert!(proposed.allows(Term(1), a, sequence(u64::MAX, false)));
         proposed.record(Term(1), a, sequence(u64::MAX, false));

@@ -96,7 +96,8 @@ mod tests {
             {
                 let mut changed = entry.clone();
                 changed[at] = byte;
-                let (mut ours, mut serdes) = (&changed[..], &changed[..]);
+                let mut ours = &changed[..];
+                let mut serdes = &changed[..];
                 assert_eq!(Stamp::read(&mut ours).ok(), decode(&mut serdes).ok());
                 assert_eq!(ours, serdes);
             }

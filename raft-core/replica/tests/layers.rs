@@ -128,7 +128,9 @@ fn read_paths<'a>(tokens: &mut &[&'a str], mut path: Vec<&'a str>) -> Vec<Vec<&'
 
 /// The paths that begin with `crate`, `super` or `self` anywhere in the code of a module, made absolute.
 fn paths<'a>(module: &[&'a str], code: &'a str) -> Vec<Vec<&'a str>> {
-    let (tokens, mut module, mut paths) = (tokens(code), module.to_vec(), Vec::new());
+    let tokens = tokens(code);
+    let mut module = module.to_vec();
+    let mut paths = Vec::new();
     // For each open brace, whether it begins a module, which changes the meaning of `super`.
     let mut braces = Vec::new();
     let mut rest = &tokens[..];
@@ -155,7 +157,8 @@ fn paths<'a>(module: &[&'a str], code: &'a str) -> Vec<Vec<&'a str>> {
 
 /// For each name that `member/mod.rs` imports or re-exports, the module that it comes from.
 fn reexports(code: &str) -> BTreeMap<&str, String> {
-    let (tokens, mut names) = (tokens(code), BTreeMap::new());
+    let tokens = tokens(code);
+    let mut names = BTreeMap::new();
     for statement in tokens.split(|token| *token == ";") {
         if let Some(start) = statement.iter().position(|token| *token == "use") {
             for path in read_paths(&mut &statement[start + 1..], Vec::new()) {
@@ -205,7 +208,8 @@ fn files(folder: &Path) -> Vec<String> {
 fn each_part_of_the_member_imports_only_lower_layers() {
     let member = Path::new(env!("CARGO_MANIFEST_DIR")).join("../src/member");
     let read = |file: &str| fs::read_to_string(member.join(file)).unwrap();
-    let (root, files) = (read("mod.rs"), files(&member));
+    let root = read("mod.rs");
+    let files = files(&member);
     let reexports = reexports(&root);
     let part = |file: &str| part(&Vec::from_iter(file.split(['/', '.'])));
     let mut violations = Vec::new();

@@ -80,7 +80,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         else {
             return false;
         };
-        let (count, last) = (entries.len(), self.raft.state().last_log().index);
+        let count = entries.len();
+        let last = self.raft.state().last_log().index;
         let reaches_end =
             |action| sent_entries(action).is_some_and(|(_, append)| append.end() == last);
         let earlier = self

@@ -93,7 +93,8 @@ impl<T> MemoryLog<T> {
             return Some(Vec::new());
         }
         // Terms never decrease within a log, so it is enough to check the first and the last entry.
-        let (after, through) = (request.prev_log.index, request.end());
+        let after = request.prev_log.index;
+        let through = request.end();
         for index in [after.next(), through] {
             self.entry(index).filter(|entry| entry.term == term)?;
         }

@@ -202,7 +202,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     /// been neither queued nor returned yet.
     pub(super) fn is_idle(&self, pending: &[Action]) -> bool {
         let begins = self.sync_since.is_none() && self.written > self.synced;
-        let (mut after_snapshot, complete) = (false, self.is_complete());
+        let mut after_snapshot = false;
+        let complete = self.is_complete();
         let mut reachable = pending.iter().enumerate().take_while(|(offset, action)| {
             !self.delays_campaign(action, pending.get(..*offset).unwrap_or_default())
         });

@@ -120,13 +120,15 @@ fn first_entry(bytes: &[u8]) -> Option<(u32, usize)> {
 
 /// The number and the total length of the leading entries that stay within both limits.
 fn measure(bytes: &[u8], most_entries: u32, most_bytes: usize) -> (u32, usize) {
-    let (mut count, mut rest) = (0, bytes.get(..most_bytes).unwrap_or(bytes));
+    let mut count = 0;
+    let mut rest = bytes.get(..most_bytes).unwrap_or(bytes);
     let available = rest.len();
     while let Some(later) = first_entry(rest)
         .and_then(|(_, length)| rest.get(length..))
         .filter(|_| count < most_entries)
     {
-        (count, rest) = (count + 1, later);
+        count += 1;
+        rest = later;
     }
     (count, available - rest.len())
 }
@@ -174,7 +176,8 @@ impl Batch {
     pub(super) fn truncate(&mut self, most_entries: u32, most_bytes: usize) {
         if self.count > most_entries || self.bytes.len() > most_bytes {
             let (count, length) = measure(&self.bytes, most_entries, most_bytes);
-            (self.count, self.bytes.end) = (count, self.bytes.start + length);
+            self.count = count;
+            self.bytes.end = self.bytes.start + length;
         }
     }
 
@@ -195,7 +198,8 @@ impl Batch {
     pub(super) fn pop(&mut self) -> Option<Data> {
         self.count = self.count.checked_sub(1)?;
         let (prefix, length) = first_entry(&self.bytes)?;
-        let (start, end) = (self.bytes.start + PREFIX, self.bytes.start + length);
+        let start = self.bytes.start + PREFIX;
+        let end = self.bytes.start + length;
         self.bytes.start = end;
         let buffer = if self.count == 0 {
             self.bytes.buffer.take()

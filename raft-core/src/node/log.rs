@@ -258,7 +258,8 @@ impl Log {
         {
             return Some(batch);
         }
-        let (mut count, mut bytes) = (batch.count, batch.bytes.to_vec());
+        let mut count = batch.count;
+        let mut bytes = batch.bytes.to_vec();
         for Run { mut batch, .. } in runs.take_while(|run| run.batch.new_address().is_none()) {
             let available = batch.count;
             batch.truncate(

@@ -121,7 +121,8 @@ impl<T, I: Time> Node<T, I> {
     /// The address of a member, or of another node that has contacted this one. If a packet's receiver has none, drop the packet: the
     /// address arrives with that node's next heartbeat.
     pub fn address(&self, id: NodeId) -> Option<&str> {
-        let (logged, heard) = (self.log.address(id, self.log.last()), self.heard.get(&id));
+        let logged = self.log.address(id, self.log.last());
+        let heard = self.heard.get(&id);
         // Only a leader's log is certain to be up to date.
         let address = if self.is_leader() {
             self.address_on_trial(id).or(logged).or(heard)

@@ -263,7 +263,8 @@ impl<T, I: Time> Node<T, I> {
 
     /// The count up to which this node can confirm reads as the leader.
     fn confirmed_count(&self, now: I) -> Option<u64> {
-        let (members, term) = (self.state().membership(), self.state().current_term());
+        let members = self.state().membership();
+        let term = self.state().current_term();
         // Until an entry of its own term is committed, a leader does not know how much is committed.
         if !self.is_leader() || self.applied.term != term {
             return None;
@@ -296,7 +297,8 @@ impl<T, I: Time> Node<T, I> {
         self.reads.asked = leader;
         self.reads.repeat = Some(now + self.config().heartbeat_interval());
         let nonce = self.syncs.nonce(self.reads.count);
-        let (id, state) = (self.config().id(), self.engine.raft().state());
+        let id = self.config().id();
+        let state = self.engine.raft().state();
         if self.is_leader() {
             let request = |to| Next::Send {
                 to,

@@ -189,7 +189,8 @@ pub(super) fn replay(
     id: NodeId,
     records: impl IntoIterator<Item = Record>,
 ) -> Result<Replayed, RecordError> {
-    let (mut last, mut merged) = (None, Err(RecordError::NoRewrite));
+    let mut last = None;
+    let mut merged = Err(RecordError::NoRewrite);
     let mut identity = Identity::Absent;
     for record in records {
         identity = record.1;
@@ -232,7 +233,8 @@ pub(super) fn replay(
         .as_ref()
         .map_or_else(Log::default, |snapshot| Log::behind(&snapshot.header));
     for run in tail {
-        let (after, count) = (run.append.after, run.append.entries.count);
+        let after = run.append.after;
+        let count = run.append.entries.count;
         if !(log.base()..=log.last()).contains(&after) || count != run.batch.count || count == 0 {
             return Err(RecordError::Entries { after });
         }

@@ -71,7 +71,8 @@ impl<C> OldStorage<C> {
             .map_or_else(LogPosition::default, |(position, ..)| *position);
         // Version 0.1.8 stored a received snapshot before it learned that snapshot's term.
         if position.term > hard.current_term {
-            (hard.current_term, hard.voted_for) = (position.term, None);
+            hard.current_term = position.term;
+            hard.voted_for = None;
         }
         let mut tail = Vec::new();
         for (

@@ -78,7 +78,8 @@ pub(crate) fn disk(current_term: u64, voted_for: Option<u64>) -> HardState {
 
 /// A node in each role, in `term`: a follower in each part of its timeout, a pre-candidate, a candidate and a leader.
 pub(crate) fn in_each_role(n: u64, term: u64) -> [Node; 5] {
-    let (now, before) = (Node::at_term(1, n, term), Node::at_term(1, n, term - 1));
+    let now = Node::at_term(1, n, term);
+    let before = Node::at_term(1, n, term - 1);
     [
         now.clone(),
         now.clone().part_two(),
@@ -126,7 +127,8 @@ impl Node {
     /// A node that never ran and replicates a log.
     pub(crate) fn with_own_log(id: u64, n: u64, options: Options) -> Node {
         let config = Config::new(NodeId(id), options).unwrap();
-        let (disk, log) = (HardState::first_boot(), StoredLog::new(members(n)));
+        let disk = HardState::first_boot();
+        let log = StoredLog::new(members(n));
         let (raft, booted) = Raft::restore_with_log(config, disk, log, SplitMix64(id)).unwrap();
         let mut node = Node { raft, disk, booted };
         node.sync(&node.booted.clone());
@@ -148,7 +150,8 @@ impl Node {
 
     /// Crashes the node, and restores it from its disk.
     pub(crate) fn restarted(&self) -> Node {
-        let (config, state) = (self.raft.config().clone(), self.raft.state());
+        let config = self.raft.config().clone();
+        let state = self.raft.state();
         Node::restore(
             config,
             state.membership().clone(),

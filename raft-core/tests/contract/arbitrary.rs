@@ -102,7 +102,8 @@ fn message(node: &Node, kind: u8, b: u8, c: u8) -> Message {
     let state = node.raft.state();
     let term = Term(near(state.current_term().0, b));
     let round = Round(near(state.round().0, c));
-    let (yes, last_log) = (!c.is_multiple_of(4), position(c));
+    let yes = !c.is_multiple_of(4);
+    let last_log = position(c);
     match kind {
         0..=3 => Message::Heartbeat(Heartbeat {
             term,

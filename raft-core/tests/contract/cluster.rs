@@ -114,7 +114,8 @@ fn leases_never_overlap_and_a_healed_cluster_has_a_leader() {
         let n = u64::from(n % 5) + 1;
         let mut cluster = Cluster::seeded(n, u64::from(seed));
         for (kind, a, b, time) in choices {
-            let (a, b) = (u64::from(a) % n + 1, u64::from(b) % n + 1);
+            let a = u64::from(a) % n + 1;
+            let b = u64::from(b) % n + 1;
             match kind % 8 {
                 0 => cluster.cut(a, b),
                 1 => cluster.cut_one_way(a, b),

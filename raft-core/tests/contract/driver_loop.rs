@@ -54,7 +54,8 @@ fn drain(
 }
 
 fn restored(n: u64) -> Engine<SplitMix64, Duration> {
-    let (disk, log) = (HardState::first_boot(), LogPosition::default());
+    let disk = HardState::first_boot();
+    let log = LogPosition::default();
     let config = Config::new(NodeId(1), Options::default()).unwrap();
     Engine::restore(config, members(n), disk, log, SplitMix64(7)).unwrap()
 }
@@ -63,7 +64,8 @@ fn restored(n: u64) -> Engine<SplitMix64, Duration> {
 fn a_node_does_the_same_as_its_parts() {
     fn property(setup: u8, choices: Vec<Choice>) {
         let config = arbitrary::node(setup, 0).raft.config().clone();
-        let (disk, log) = (HardState::first_boot(), LogPosition::default());
+        let disk = HardState::first_boot();
+        let log = LogPosition::default();
         let members = arbitrary::node(setup, 0).raft.state().membership().clone();
         let (raft, actions) =
             Raft::restore(config.clone(), members.clone(), disk, log, SplitMix64(7)).unwrap();
@@ -81,7 +83,8 @@ fn a_node_does_the_same_as_its_parts() {
             expected.push(action);
         }
         let mut node = Engine::restore(config, members, disk, log, SplitMix64(7)).unwrap();
-        let (mut now, mut done) = (Duration::ZERO, Vec::new());
+        let mut now = Duration::ZERO;
+        let mut done = Vec::new();
         for choice in choices {
             let until = drain(&mut node, now, &mut done);
             model.expire(now, &mut expected);
@@ -177,9 +180,11 @@ fn the_lease_is_valid_only_after_its_action_was_carried_out() {
 fn actions_stay_in_order_while_more_events_arrive() {
     let mut node = restored(3);
     let mut raft = node.raft().clone();
-    let (mut expected, mut done) = (node.pending().to_vec(), Vec::new());
+    let mut expected = node.pending().to_vec();
+    let mut done = Vec::new();
     for round in 1..=200 {
-        let (from, message) = (NodeId(2), heartbeat(1, round));
+        let from = NodeId(2);
+        let message = heartbeat(1, round);
         let event = Event::Receive { from, message };
         let actions = raft.step(event.clone());
         assert_eq!(node.step(event), &*actions);

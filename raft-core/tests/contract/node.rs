@@ -198,7 +198,8 @@ fn the_election_timer_of_a_node_that_can_campaign_is_always_set() {
 fn leadership_is_gained_and_lost_in_turn_and_in_order() {
     fn property(setup: u8, choices: Vec<Choice>) {
         let mut led: Option<Term> = None;
-        let (mut started, mut confirmed) = (0, 0);
+        let mut started = 0;
+        let mut confirmed = 0;
         run(setup, &choices, |_, _, actions, after| {
             let mut sent_or_persisted = false;
             let mut gained = false;
@@ -211,7 +212,9 @@ fn leadership_is_gained_and_lost_in_turn_and_in_order() {
                     Action::Send { .. } => sent_or_persisted = true,
                     Action::Leadership(Leadership::Gained { term, .. }) => {
                         assert_eq!(led.replace(term), None);
-                        (gained, started, confirmed) = (true, 0, 0);
+                        gained = true;
+                        started = 0;
+                        confirmed = 0;
                     }
                     Action::Leadership(Leadership::RoundStarted { term, round }) => {
                         assert_eq!((led, round.0), (Some(term), started + 1));

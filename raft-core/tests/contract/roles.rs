@@ -6,7 +6,8 @@ use crate::common::*;
 /// Whether one event may lead from one role to the other.
 fn allowed(before: &Node, event: &Event, after: &Node) -> bool {
     let single = before.raft.state().membership().voters().count() == 1;
-    let (timed_out, asked) = (is_election_timeout(event), is_timeout_now(event));
+    let timed_out = is_election_timeout(event);
+    let asked = is_timeout_now(event);
     let grew = after.term().wrapping_sub(before.term());
     match (before.role(), after.role()) {
         (_, Follower) => true,
@@ -27,7 +28,8 @@ fn allowed(before: &Node, event: &Event, after: &Node) -> bool {
 #[test]
 fn roles_change_only_as_figure_4_and_pre_vote_allow() {
     check_steps!(|before: &Node, event, _: &[Action], after: &Node| {
-        let (from, to) = (before.role(), after.role());
+        let from = before.role();
+        let to = after.role();
         assert!(
             allowed(before, event, after),
             "{from:?} to {to:?} by {event:?}"

@@ -25,7 +25,8 @@ fn deadlines_expire_in_the_order_of_their_times() {
             let timer = Timer::ALL[usize::from(a) % 3];
             match kind % 7 {
                 0..=3 => {
-                    let (number, after) = (u64::from(c), ms(u64::from(b % 32)));
+                    let number = u64::from(c);
+                    let after = ms(u64::from(b % 32));
                     deadlines.carry_out(
                         &TimerAction::Set {
                             timer,
@@ -68,7 +69,9 @@ fn deadlines_expire_in_the_order_of_their_times() {
 #[test]
 fn a_timer_does_not_fire_early() {
     let mut deadlines = Deadlines::new();
-    let (timer, number, after) = (Timer::Heartbeat, 3, ms(10));
+    let timer = Timer::Heartbeat;
+    let number = 3;
+    let after = ms(10);
     let set = TimerAction::Set {
         timer,
         number,
@@ -147,7 +150,8 @@ impl Model {
 #[test]
 fn a_lease_ends_l_after_the_start_of_the_confirmed_round() {
     fn property(choices: Vec<(u8, u8)>) {
-        let (mut lease, mut model) = (Lease::new(Some(L)), Model::default());
+        let mut lease = Lease::new(Some(L));
+        let mut model = Model::default();
         let mut never = Lease::new(None);
         let mut now = Duration::ZERO;
         for (choice, time) in choices {
@@ -178,7 +182,8 @@ fn a_new_leadership_starts_without_a_lease() {
         term: Term(term),
         predecessor_stopped: false,
     };
-    let (term, round) = (Term(1), Round(1));
+    let term = Term(1);
+    let round = Round(1);
     for action in [
         gained(1),
         Leadership::RoundStarted { term, round },

@@ -15,8 +15,11 @@ use crate::common::log;
 
 /// A message of each kind with these numbers.
 fn one_of_each(number: u64, last_log: LogPosition, yes: bool, lease: Duration) -> [Message; 9] {
-    let (term, round, nonce) = (Term(number), Round(number), number);
-    let (index, change) = (last_log.index, Change::Remove(NodeId(number)));
+    let term = Term(number);
+    let round = Round(number);
+    let nonce = number;
+    let index = last_log.index;
+    let change = Change::Remove(NodeId(number));
     [
         Message::RequestVote(RequestVote {
             term,

@@ -90,10 +90,8 @@ fn a_log_does_not_begin_at_the_last_index() {
 fn a_membership_change_after_the_last_index_is_refused() {
     let initial_member = Membership::new(&[NodeId(1)]).unwrap();
     let log = StoredLog::behind(at(0, u64::MAX - 3), initial_member);
-    let (config, state) = (
-        Config::new(NodeId(1), Options::default()).unwrap(),
-        HardState::first_boot(),
-    );
+    let config = Config::new(NodeId(1), Options::default()).unwrap();
+    let state = HardState::first_boot();
     let (mut leader, _) = Raft::restore_with_log(config, state, log, SplitMix64(1)).unwrap();
     let timer = Timer::Election;
     let number = leader.armed(timer).unwrap();

@@ -118,7 +118,8 @@ impl Run {
             return;
         };
         let members = self.replicas.raft(leader).state().membership();
-        let (voters, learners) = (members.voters().count(), members.learners().next());
+        let voters = members.voters().count();
+        let learners = members.learners().next();
         let change = match (learners, self.below(3)) {
             (Some(learner), 0..2) => Change::Promote(learner),
             (Some(learner), _) => Change::Remove(learner),

@@ -160,7 +160,8 @@ fn a_heartbeat_is_acknowledged_after_entries_of_a_later_round() {
         round: Round(2),
         lease: later.lease,
     };
-    let (from, message) = (NodeId(1), Message::Heartbeat(heartbeat));
+    let from = NodeId(1);
+    let message = Message::Heartbeat(heartbeat);
     let actions = replicas.step(2, Event::Receive { from, message });
     let response = |action: &Action| match action {
         Action::Send {

@@ -56,7 +56,8 @@ impl Driver {
     }
 
     fn grant(&mut self, voter: NodeId, request: Message) {
-        let (term, vote_granted) = (self.node.raft().state().current_term(), true);
+        let term = self.node.raft().state().current_term();
+        let vote_granted = true;
         let response = match request {
             Message::RequestPreVote(request) => {
                 Message::RequestPreVoteResponse(RequestPreVoteResponse {
@@ -332,7 +333,8 @@ fn a_read_ends_with_the_term_of_its_leader() {
     leader.carry_out();
     leader.synced();
     let read = leader.node.read(leader.now).unwrap();
-    let (term, vote_granted) = (Term(2), false);
+    let term = Term(2);
+    let vote_granted = false;
     let later = RequestVoteResponse { term, vote_granted };
     leader.receive(2, Message::RequestVoteResponse(later));
     assert_eq!(leader.node.read_index(&read), Err(LeadershipLost));
@@ -348,7 +350,8 @@ fn a_transfer_ends_all_reads() {
     let read = leader.node.read(leader.now).unwrap();
     assert_eq!(leader.node.read_index(&read), Ok(Some(LogIndex(1))));
     leader.acknowledge(1);
-    let (to, stopped) = (Some(NodeId(2)), true);
+    let to = Some(NodeId(2));
+    let stopped = true;
     let _ = leader.node.step(Event::TransferLeadership { to, stopped });
     assert_eq!(leader.node.read_index(&read), Err(LeadershipLost));
     assert_eq!(leader.node.read(leader.now), None);

@@ -141,7 +141,8 @@ impl Tracked {
                 return false;
             };
             assert!(request.entries.count == 0 || request.entries.term == merged.entries.term);
-            (*fate, count) = (Fate::Done, count + request.entries.count);
+            *fate = Fate::Done;
+            count += request.entries.count;
             count == merged.entries.count && ending(part) == ending(action)
         })
     }
@@ -248,7 +249,8 @@ impl Tracked {
 
     /// Takes all actions that do not wait, and returns the sent messages and the number of syncs.
     fn drain(&mut self) -> (Vec<(u64, Message)>, usize) {
-        let (mut sent, mut syncs) = (Vec::new(), 0);
+        let mut sent = Vec::new();
+        let mut syncs = 0;
         while let Some(next) = self.next() {
             match next {
                 Next::CarryOut(Action::Send { to, message }) => sent.push((to.0, message)),
@@ -297,7 +299,8 @@ fn run(seed: u64) {
                 else {
                     continue;
                 };
-                let (position, members) = (at(term.0, log.commit().0), Box::new(members.clone()));
+                let position = at(term.0, log.commit().0);
+                let members = Box::new(members.clone());
                 nodes[place].step(Event::SnapshotReceived { position, members });
             }
         }
@@ -501,7 +504,8 @@ fn vote_requests(node: &mut Tracked) -> [usize; 2] {
 
 /// Node 2 leads this term, and hands over to the node.
 fn hand_over(node: &mut Tracked, term: u64) {
-    let (term, stopped) = (Term(term), false);
+    let term = Term(term);
+    let stopped = false;
     node.receive(2, Message::TimeoutNow(TimeoutNow { term, stopped }));
 }
 

@@ -191,7 +191,8 @@ fn a_change_leaves_a_majority_that_is_alive() {
     for _ in 0..12 {
         replicas.round(1);
     }
-    let (alive, dead) = (Change::Remove(NodeId(2)), Change::Remove(NodeId(3)));
+    let alive = Change::Remove(NodeId(2));
+    let dead = Change::Remove(NodeId(3));
     assert_eq!(refusal(&replicas, alive), Some(ChangeRefusal::NoMajority));
     assert_eq!(refusal(&replicas, dead), None);
 }
@@ -209,7 +210,8 @@ fn a_change_leaves_a_majority_that_has_the_log() {
     replicas.cut.clear();
     replicas.fire(1, Timer::Heartbeat);
     replicas.deliver_if(|parcel| !about_log(parcel));
-    let (useful, lagging) = (Change::Remove(NodeId(3)), Change::Remove(NodeId(2)));
+    let useful = Change::Remove(NodeId(3));
+    let lagging = Change::Remove(NodeId(2));
     assert_eq!(refusal(&replicas, useful), Some(ChangeRefusal::NoMajority));
     assert_eq!(refusal(&replicas, lagging), None);
     replicas.round(1);

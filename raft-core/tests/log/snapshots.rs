@@ -197,7 +197,8 @@ fn a_restarted_node_commits_from_its_snapshot_on() {
 #[test]
 fn a_snapshot_that_ends_before_the_log_begins_is_refused() {
     let log = || StoredLog::behind(at(1, 9), initial_members());
-    let (snapshot, base) = (at(1, 5), at(1, 9));
+    let snapshot = at(1, 5);
+    let base = at(1, 9);
     let refused = log().with_snapshot(snapshot, initial_members());
     assert_eq!(refused.err(), Some(LogError::Gap { snapshot, base }));
     assert!(log().with_snapshot(base, initial_members()).is_ok());
@@ -236,7 +237,8 @@ fn a_node_is_restored_from_its_snapshot_and_its_log() {
 #[test]
 fn a_stored_commit_is_repeated_only_if_the_log_holds_its_entry() {
     for (through, is_held) in [(at(1, 3), true), (at(2, 3), false), (at(1, 6), false)] {
-        let (mut log, term) = (StoredLog::new(initial_members()), at(1, 0).term);
+        let mut log = StoredLog::new(initial_members());
+        let term = at(1, 0).term;
         log.append(Entries { term, count: 5 }, None).unwrap();
         let config = Config::new(NodeId(1), Options::default()).unwrap();
         let state = HardState {

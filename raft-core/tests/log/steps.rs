@@ -71,7 +71,8 @@ impl Replicas {
             command: request.prev_log.index.0 + 1 + u64::from(place),
         };
         let entries: Vec<Entry> = (0..request.entries.count).map(entry).collect();
-        let (from, message) = (NodeId(1), Message::AppendEntries(request));
+        let from = NodeId(1);
+        let message = Message::AppendEntries(request);
         self.step_with(2, Event::Receive { from, message }, &entries, usize::MAX)
     }
 
@@ -112,7 +113,8 @@ impl Replicas {
             round,
             result,
         };
-        let (from, message) = (NodeId(from), Message::AppendEntriesResponse(response));
+        let from = NodeId(from);
+        let message = Message::AppendEntriesResponse(response);
         self.step(1, Event::Receive { from, message })
     }
 }

@@ -75,7 +75,8 @@ fn a_follower_that_lost_entries_is_no_successor() {
     let refusal = Err(TransferRefusal::NobodyAnswered);
     assert_eq!(replicas.raft(1).transfer_target(None), refusal);
     // A transfer to this target must be requested explicitly, and then waits for it.
-    let (to, stopped) = (Some(NodeId(2)), true);
+    let to = Some(NodeId(2));
+    let stopped = true;
     let event = Event::TransferLeadership { to, stopped };
     assert_eq!(replicas.step(1, event), []);
 }

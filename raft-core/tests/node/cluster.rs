@@ -263,7 +263,8 @@ impl Cluster {
     }
 
     pub(super) fn poll(&mut self, id: u64) {
-        let (now, host) = (self.now, self.hosts.get_mut(&id).unwrap());
+        let now = self.now;
+        let host = self.hosts.get_mut(&id).unwrap();
         let mut finish = |ticket, outcome| {
             assert_eq!(
                 self.outcomes.insert(ticket, outcome),
@@ -275,7 +276,10 @@ impl Cluster {
             host.release(now);
             match host.node.next(|| now) {
                 Next::Write(record) => host.records.push(record),
-                Next::Rewrite(record) => (host.records, host.durable) = (vec![record], 1),
+                Next::Rewrite(record) => {
+                    host.records = vec![record];
+                    host.durable = 1;
+                }
                 Next::Sync => {
                     host.is_syncing = true;
                     host.sync_end = (now + host.sync_time, host.records.len());

@@ -164,10 +164,8 @@ fn the_frozen_records_of_version_2_restore_their_state_and_members() {
 
 #[test]
 fn other_bytes_are_refused_with_their_cause() {
-    let (record, packet) = (
-        &unhex(include_str!("records.hex"))[0],
-        &unhex(include_str!("packets.hex"))[0],
-    );
+    let record = &unhex(include_str!("records.hex"))[0];
+    let packet = &unhex(include_str!("packets.hex"))[0];
     assert!(
         (0..record.len())
             .all(|length| Record::decode(&record[..length]) == Err(DecodeError::Malformed))

@@ -195,7 +195,8 @@ fn under_steady_input(
     id: u64,
     mut input: impl FnMut(&mut Node<u32>),
 ) -> (usize, usize) {
-    let (mut syncs, mut heartbeats) = (0, 0);
+    let mut syncs = 0;
+    let mut heartbeats = 0;
     let mut now = cluster.now;
     let node = cluster.node(id);
     for _ in 0..40_000 {

@@ -41,17 +41,16 @@ fn no_packet_exceeds_the_limit() {
 
 #[test]
 fn the_longest_ids_and_addresses_stay_within_the_documented_overhead() {
-    let (id, longest) = (NodeId(u64::MAX), "x".repeat(MAX_ADDRESS));
+    let id = NodeId(u64::MAX);
+    let longest = "x".repeat(MAX_ADDRESS);
     let voters: Vec<_> = (0..64)
         .map(|offset| (NodeId(id.0 - offset), &longest))
         .collect();
     let record = Record::bootstrap(id, &voters, Vec::new()).unwrap();
     // A record holds the same list of members as the first packet of a snapshot.
     assert!(record.encode().len() <= 64 * 300);
-    let (mut node, mut now) = (
-        Node::<()>::restore(config(id.0), Limits::default(), 0, [record]).unwrap(),
-        Duration::ZERO,
-    );
+    let mut node = Node::<()>::restore(config(id.0), Limits::default(), 0, [record]).unwrap();
+    let mut now = Duration::ZERO;
     let packet = loop {
         match node.next(|| now) {
             Next::Send { packet, .. } => break packet,
@@ -149,7 +148,8 @@ fn a_message_whose_entries_were_overwritten_while_it_waited_is_not_sent() {
     // Its messages carry the commit of "a", which waits for the sync.
     cluster.propose(1, "b");
     cluster.poll(1);
-    let (stopped_at, frozen) = (cluster.now, cluster.hosts.remove(&1).unwrap());
+    let stopped_at = cluster.now;
+    let frozen = cluster.hosts.remove(&1).unwrap();
     cluster.sent.clear();
     cluster.elect(2);
     cluster.hosts.insert(1, frozen);

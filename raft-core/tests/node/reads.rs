@@ -66,7 +66,8 @@ fn a_learner_that_lags_waits_for_the_latest_write() {
 #[test]
 fn a_replaced_leader_with_a_stopped_clock_serves_no_stale_read() {
     let mut cluster = Cluster::new(3, Limits::default());
-    let (stopped_at, frozen) = (cluster.now, cluster.hosts.remove(&1).unwrap());
+    let stopped_at = cluster.now;
+    let frozen = cluster.hosts.remove(&1).unwrap();
     cluster.elect(2);
     cluster.write(2, "a");
     cluster.hosts.insert(1, frozen);

@@ -21,7 +21,8 @@ fn records(id: u64) -> Vec<Record> {
 fn a_missing_record_is_an_error_unless_it_is_the_last() {
     let all = records(2);
     for (missing, record) in all.iter().enumerate() {
-        let (after, found) = (record.number() - 1, record.number() + 1);
+        let after = record.number() - 1;
+        let found = record.number() + 1;
         let expected = match missing {
             0 => Some(RecordError::NoRewrite),
             _ => (missing + 1 < all.len()).then_some(RecordError::Gap { after, found }),
@@ -35,7 +36,8 @@ fn a_missing_record_is_an_error_unless_it_is_the_last() {
 
 #[test]
 fn no_records_foreign_records_and_repeated_records_are_errors() {
-    let (own, foreign) = (records(2), records(3));
+    let own = records(2);
+    let foreign = records(3);
     assert_eq!(error(2, []), Some(RecordError::Empty));
     assert_eq!(
         error(1, own.clone()),
@@ -55,7 +57,8 @@ fn no_records_foreign_records_and_repeated_records_are_errors() {
 
 #[test]
 fn a_first_record_needs_valid_voters() {
-    let (id, long) = (NodeId(1), "x".repeat(256));
+    let id = NodeId(1);
+    let long = "x".repeat(256);
     let error = |voters: &[(NodeId, &str)]| Record::bootstrap(id, voters, Vec::new()).unwrap_err();
     assert_eq!(
         error(&[]),

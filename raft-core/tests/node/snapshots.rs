@@ -38,7 +38,8 @@ fn has_caught_up(cluster: &Cluster) -> bool {
 
 #[test]
 fn a_lost_chunk_is_sent_again_and_a_repeated_one_is_ignored() {
-    let (mut cluster, mut chunks) = (lagging(10), 0);
+    let mut cluster = lagging(10);
+    let mut chunks = 0;
     while !has_caught_up(&cluster) {
         cluster.now += TICK;
         cluster.poll_all();
@@ -59,7 +60,8 @@ fn a_lost_chunk_is_sent_again_and_a_repeated_one_is_ignored() {
 
 #[test]
 fn a_slow_link_carries_few_chunks_twice() {
-    let (mut cluster, mut link) = (lagging(10), Vec::<(Duration, Sent)>::new());
+    let mut cluster = lagging(10);
+    let mut link = Vec::<(Duration, Sent)>::new();
     while !has_caught_up(&cluster) {
         cluster.now += TICK;
         cluster.poll_all();
@@ -231,7 +233,8 @@ fn a_state_that_may_name_a_deleted_file_is_not_sent_again() {
 
 #[test]
 fn a_slow_transfer_survives_several_compactions() {
-    let (mut cluster, mut chunks) = (lagging(10), 0);
+    let mut cluster = lagging(10);
+    let mut chunks = 0;
     while !has_caught_up(&cluster) {
         cluster.now += TICK;
         cluster.hop();

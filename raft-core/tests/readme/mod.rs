@@ -35,7 +35,8 @@ mod bare_step {
         };
         let config = Config::new(id, options).unwrap();
         let members = Membership::new(&[id, from]).unwrap();
-        let (state, last_log) = (HardState::first_boot(), LogPosition::default());
+        let state = HardState::first_boot();
+        let last_log = LogPosition::default();
         let (raft, _) = Raft::restore(config, members, state, last_log, SplitMix64(1)).unwrap();
         let message = Message::RequestVote(RequestVote {
             term: Term(1),
@@ -43,13 +44,15 @@ mod bare_step {
             leadership_transfer: false,
         });
         for disk_works in [true, false] {
-            let (mut sent, mut timers) = (Vec::new(), Deadlines::new());
+            let mut sent = Vec::new();
+            let mut timers = Deadlines::new();
             let save = |state: HardState| {
                 assert_eq!(state.voted_for, Some(from));
                 let failure = std::io::Error::other("a failed write");
                 disk_works.then_some(()).ok_or(failure)
             };
-            let (event, send) = (Event::Receive { from, message }, |to, _| sent.push(to));
+            let event = Event::Receive { from, message };
+            let send = |to, _| sent.push(to);
             let result = handle(&mut raft.clone(), event, &mut timers, save, send);
             assert_eq!(result.is_ok(), disk_works);
             assert_eq!(sent, Vec::from_iter(disk_works.then_some(from)));
@@ -80,18 +83,19 @@ fn the_step_in_the_main_readme_stores_and_sends_a_vote() {
         protocol: Protocol::Plain,
         ..Options::default()
     };
-    let (config, members) = (
-        Config::new(id, options).unwrap(),
-        Membership::new(&[id, from]).unwrap(),
-    );
-    let (mut disk, last_log) = (Disk(HardState::first_boot()), LogPosition::default());
+    let config = Config::new(id, options).unwrap();
+    let members = Membership::new(&[id, from]).unwrap();
+    let mut disk = Disk(HardState::first_boot());
+    let last_log = LogPosition::default();
     let (mut raft, _) = Raft::restore(config, members, disk.0, last_log, SplitMix64(1)).unwrap();
     let message = Message::RequestVote(RequestVote {
         term: Term(1),
         last_log,
         leadership_transfer: false,
     });
-    let (mut network, mut timers, now) = (Vec::new(), Deadlines::new(), Duration::ZERO);
+    let mut network = Vec::new();
+    let mut timers = Deadlines::new();
+    let now = Duration::ZERO;
     include!("step.rs");
     assert_eq!(disk.0.voted_for, Some(from));
     assert!(

@@ -39,7 +39,8 @@ fn leadership_gained_comes_before_the_first_round() {
 #[test]
 fn actions_convert_into_a_vector_without_a_copy() {
     let actions = Node::new(1, 3).candidate().receive(2, grant(1));
-    let (expected, address) = (actions.to_vec(), actions.as_ptr());
+    let expected = actions.to_vec();
+    let address = actions.as_ptr();
     assert!(expected.len() > 1);
     let vector = Vec::from(actions);
     assert_eq!(vector, expected);
@@ -89,7 +90,8 @@ fn the_report_of_a_timeout_names_the_reason() {
         (leader, Follower, Reason::QuorumLost),
         (transferring, Follower, Reason::TransferTimedOut),
     ] {
-        let (timer, number) = (Election, node.raft.armed(Election).unwrap());
+        let timer = Election;
+        let number = node.raft.armed(Election).unwrap();
         assert_transition(&node, Event::TimerFired { timer, number }, role, reason);
     }
 }
@@ -100,7 +102,8 @@ fn the_report_of_a_transition_by_a_message_names_the_reason() {
     let [_, part_two, asking, candidate, leader] = in_each_role(3, 4);
     let follower = Node::at_term(1, 3, 4).following(2);
     let asking_again = follower.clone().pre_candidate();
-    let (granted, from_leader) = (pre_grant(&asking), pre_deny_of_leader(&asking_again, 4));
+    let granted = pre_grant(&asking);
+    let from_leader = pre_deny_of_leader(&asking_again, 4);
     let mut transferring = leader.clone();
     let _ = transferring.transfer(3, false);
     let by_target = request_vote_of_target(5);

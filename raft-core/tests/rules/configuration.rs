@@ -12,7 +12,8 @@ fn config(options: Options) -> Result<Config, ConfigError> {
 }
 
 fn restore(options: Options, members: Membership, disk: HardState) -> RestoreError {
-    let (config, log) = (config(options).unwrap(), LogPosition::default());
+    let config = config(options).unwrap();
+    let log = LogPosition::default();
     let restored = Raft::restore(config, members, disk, log, SplitMix64(1));
     restored.map(|_| ()).unwrap_err()
 }
@@ -78,7 +79,8 @@ fn voters_are_distinct_and_at_most_64() {
 
 #[test]
 fn durations_have_bounds_and_the_errors_name_them() {
-    let (ms, us) = (Duration::from_millis, Duration::from_micros);
+    let ms = Duration::from_millis;
+    let us = Duration::from_micros;
     let tick = Duration::from_nanos(1);
     let of = |heartbeat_interval, election_timeout, lease| Options {
         heartbeat_interval,
@@ -86,7 +88,8 @@ fn durations_have_bounds_and_the_errors_name_them() {
         lease,
         ..Options::default()
     };
-    let (most, least) = (Config::MAX_ELECTION_TIMEOUT, Config::MIN_HEARTBEAT);
+    let most = Config::MAX_ELECTION_TIMEOUT;
+    let least = Config::MIN_HEARTBEAT;
     assert_eq!(most, Duration::from_hours(24));
     // 99/101 of 505 ms is exactly 495 ms.
     for accepted in [

@@ -7,7 +7,8 @@ use crate::common::*;
 fn crash_after(victim: u64, mut left: usize) -> bool {
     let mut cluster = Cluster::new(3);
     cluster.part_two();
-    let (timer, number) = (Election, cluster.node(1).raft.armed(Election).unwrap());
+    let timer = Election;
+    let number = cluster.node(1).raft.armed(Election).unwrap();
     let mut next = Some((1, Event::TimerFired { timer, number }));
     let mut crashed = false;
     while let Some((id, event)) = next {

@@ -204,7 +204,8 @@ fn a_healthy_cluster_elects_one_leader_and_keeps_it() {
     for n in 1..=7 {
         let mut cluster = Cluster::new(n);
         cluster.run(10 * T);
-        let (leading, term) = (cluster.leading(), cluster.highest_term());
+        let leading = cluster.leading();
+        let term = cluster.highest_term();
         assert_eq!(leading.len(), 1);
         cluster.run(100 * T);
         cluster.assert_led_by(leading[0], term);

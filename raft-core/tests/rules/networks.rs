@@ -81,7 +81,8 @@ fn a_chain_of_three_keeps_its_leader() {
         let mut cluster = Cluster::seeded(3, seed);
         cluster.cut(1, 3);
         cluster.run(20 * T);
-        let (leading, term) = (cluster.leading(), cluster.highest_term());
+        let leading = cluster.leading();
+        let term = cluster.highest_term();
         assert_eq!(leading.len(), 1, "seed {seed}");
         cluster.run(50 * T);
         cluster.assert_led_by(leading[0], term);

@@ -28,10 +28,8 @@ fn long_promise(voted_for: Option<u64>) -> HardState {
 #[test]
 fn a_follower_whose_timeout_does_not_exceed_the_lease_does_not_respond() {
     // 99/101 of 500 ms is 490.099 ms: the margin for clocks that drift by 1 % each.
-    let (fits, too_long) = (
-        Duration::from_micros(490_099),
-        Duration::from_micros(490_100),
-    );
+    let fits = Duration::from_micros(490_099);
+    let too_long = Duration::from_micros(490_100);
     let mut follower = Node::new(1, 3);
     let actions = follower.receive(2, heartbeat_with_lease(1, 1, fits));
     assert_eq!(heartbeat_response(&actions), (1, true));

@@ -58,7 +58,8 @@ fn a_leader_announces_and_takes_the_configured_lease() {
         assert_eq!(sends(&leader.fire(Heartbeat))[0].1, announced);
 
         let config = Config::new(NodeId(1), options).unwrap();
-        let (disk, log) = (HardState::first_boot(), LogPosition::default());
+        let disk = HardState::first_boot();
+        let log = LogPosition::default();
         let mut alone =
             raft_core::engine::Engine::restore(config, members(1), disk, log, SplitMix64(1))
                 .unwrap();

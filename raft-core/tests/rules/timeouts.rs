@@ -165,7 +165,8 @@ fn timeouts_are_uniform_from_t_to_2t_and_independent() {
             if part_two { node.part_two() } else { node }
         };
         let mut nodes = [0, 1, 2, 3, 4].map(node);
-        let (mut seen, mut ties) = ([0; 10], 0);
+        let mut seen = [0; 10];
+        let mut ties = 0;
         for _ in 0..2_000 {
             let tenths = nodes.each_mut().map(|node| tenth(draw(node)));
             tenths.iter().for_each(|tenth| seen[*tenth] += 1);

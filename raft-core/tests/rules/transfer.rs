@@ -51,7 +51,8 @@ fn a_transferring_leader_confirms_no_round() {
 #[test]
 fn a_transferring_leader_sends_no_heartbeats() {
     let mut leader = Node::new(1, 3).leader();
-    let (timer, number) = (Heartbeat, leader.raft.armed(Heartbeat).unwrap());
+    let timer = Heartbeat;
+    let number = leader.raft.armed(Heartbeat).unwrap();
     let _ = leader.transfer(2, false);
     assert_eq!(leader.raft.armed(Heartbeat), None);
     assert!(leader.step(Event::TimerFired { timer, number }).is_empty());
@@ -239,7 +240,8 @@ fn a_node_that_cannot_campaign_refuses_timeout_now() {
         (paused, NoCampaignReason::Paused),
         (in_last_term, NoCampaignReason::LastTerm),
     ] {
-        let (from, before) = (NodeId(1), node.raft.state().clone());
+        let from = NodeId(1);
+        let before = node.raft.state().clone();
         let actions = node.receive(1, timeout_now(node.term(), false));
         assert_eq!(
             reports(&actions),

@@ -118,7 +118,8 @@ fn a_granted_vote_restarts_the_election_timeout_in_any_role() {
     {
         let actions = voter.receive(2, request_vote(9));
         assert_eq!(vote_response(&actions), (9, true));
-        let (candidate, term) = (NodeId(2), Term(9));
+        let candidate = NodeId(2);
+        let term = Term(9);
         assert!(reports(&actions).contains(&Report::VoteGranted { candidate, term }));
         assert_eq!(voter.role_and_term(), (Follower, 9));
         assert_eq!((voter.vote(), voter.known_leader()), (Some(2), None));

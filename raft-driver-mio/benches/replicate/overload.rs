@@ -71,7 +71,9 @@ impl Service {
 
     /// Offers this many new calls per second. Returns how many per second were served in time.
     fn offer(&mut self, rate: u32, seconds: u32) -> u32 {
-        let (began, mut offered, mut served) = (Instant::now(), 0, 0);
+        let began = Instant::now();
+        let mut offered = 0;
+        let mut served = 0;
         let mut context = Context::from_waker(Waker::noop());
         while offered < rate * seconds {
             let mut attempts = Vec::new();

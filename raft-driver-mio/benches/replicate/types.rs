@@ -54,7 +54,10 @@ impl StateMachine for Values {
     fn apply(&mut self, command: Command, _: &At) -> Option<Value> {
         match command {
             Command::Discard(_) => {}
-            Command::Fill(value) => (self.values, self.limit) = (vec![value; COPIES], None),
+            Command::Fill(value) => {
+                self.values = vec![value; COPIES];
+                self.limit = None;
+            }
             Command::Get => return self.values.first().cloned(),
             Command::ClearLimit => self.limit = Some(None),
         }
@@ -98,7 +101,9 @@ fn settle(members: &[Replicated<Values>]) {
 }
 
 fn cost_of_command(members: &[Replicated<Values>], command: &Command) -> Duration {
-    let (end, before, mut count) = (Instant::now() + super::row_time(), cpu_time(), 0);
+    let end = Instant::now() + super::row_time();
+    let before = cpu_time();
+    let mut count = 0;
     while count == 0 || Instant::now() < end {
         let propose = |_| members[0].try_propose(command.clone()).ok();
         for proposal in Vec::from_iter((0..IN_FLIGHT).filter_map(propose)) {

@@ -28,7 +28,8 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 fn row(name: &str, call: impl Fn(String)) {
     let [small, large] = SIZES.map(|bytes| {
         let mut times = [(); SAMPLES].map(|()| {
-            let (value, began) = ("x".repeat(bytes), Instant::now());
+            let value = "x".repeat(bytes);
+            let began = Instant::now();
             call(value);
             began.elapsed()
         });

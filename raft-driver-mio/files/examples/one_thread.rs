@@ -154,12 +154,14 @@ impl Cluster {
 }
 
 fn main() -> Result {
-    let (folder, mut cluster) = (tempfile::tempdir()?, Cluster::default());
+    let folder = tempfile::tempdir()?;
+    let mut cluster = Cluster::default();
     for id in IDS {
         cluster.start(folder.path(), id)?;
     }
     let leader = cluster.until(IDS[0], |node| node.member().view().leader)?;
-    let (follower, now) = (NodeId(leader.0 % 3 + 1), cluster.now);
+    let follower = NodeId(leader.0 % 3 + 1);
+    let now = cluster.now;
     cluster.member(follower)?.propose(&Command::Add(5), now)?;
     cluster.until(leader, |node| {
         (node.machine().state().ok()?.total == 5).then_some(())

@@ -112,7 +112,8 @@ impl StateDir {
 
     fn lock(directory: &Path) -> Result<Arc<StateDir>, StoreError> {
         let path = directory.join("lock");
-        let (existed, owner) = (is_file(&path)?, Owner::of(&directory.join("state")));
+        let existed = is_file(&path)?;
+        let owner = Owner::of(&directory.join("state"));
         let file = system::open(options().create(true).truncate(false), &path)
             .map_err(failed("open", &path))?;
         if !existed {
@@ -375,7 +376,8 @@ mod tests {
 
     #[test]
     fn the_name_of_each_new_directory_is_synced() {
-        let (root, mut synced) = (tempfile::tempdir().unwrap(), Vec::new());
+        let root = tempfile::tempdir().unwrap();
+        let mut synced = Vec::new();
         let mut sync = |folder: &Path| {
             synced.extend(folder.read_dir()?.flatten().map(|entry| entry.file_name()));
             Ok(())
@@ -389,7 +391,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let mut sync = |_: &Path| Err(ErrorKind::Unsupported.into());
         let error = create_with_parents(&root.path().join("a"), &mut sync).unwrap_err();
-        let (text, start) = (error.to_string(), root.path().display());
+        let text = error.to_string();
+        let start = root.path().display();
         assert!(
             text.starts_with(&format!("cannot sync directory {start}: ")),
             "{text}"

@@ -93,7 +93,8 @@ fn take_leader(members: &mut Vec<Member>) -> Member {
 
 #[test]
 fn tokio_members_are_killed_restarted_and_replaced() {
-    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::claim());
+    let folder = tempfile::tempdir().unwrap();
+    let ports = Ports::claim();
     let start = |id, how| Member::start(folder.path(), &ports, id, how);
     let mut members = Vec::from([1, 2, 3].map(|id| start(id, "found")));
     let visit = format!("visit {}", "x".repeat(2_000));
@@ -107,7 +108,8 @@ fn tokio_members_are_killed_restarted_and_replaced() {
 
     // Exactly once: ten commands are in flight when the leader is killed.
     let leader = take_leader(&mut members);
-    let (old, mut leader) = (leader.id, Some(leader));
+    let old = leader.id;
+    let mut leader = Some(leader);
     (0..10).for_each(|_| members[0].process.tell(&visit));
     for count in 4..=200 {
         assert_eq!(members[0].result(), format!("Ok({count})"));

@@ -11,7 +11,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 #[test]
 fn files_are_written_while_something_takes_every_free_descriptor() {
     let Some(path) = env::var_os("DESCRIPTORS_TEST_DIR") else {
-        let (dir, test) = (tempfile::tempdir().unwrap(), thread::current());
+        let dir = tempfile::tempdir().unwrap();
+        let test = thread::current();
         let mut child = testkit::child_test(test.name().unwrap());
         let output = child.env("DESCRIPTORS_TEST_DIR", dir.path()).output();
         let output = String::from_utf8(output.unwrap().stdout).unwrap();

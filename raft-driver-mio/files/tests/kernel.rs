@@ -279,7 +279,8 @@ fn run(member: &mut Inline<Count>, now: &mut Duration) {
 
 #[test]
 fn a_member_restarts_from_its_snapshot_and_its_log_although_reads_are_short_or_interrupted() {
-    let (root, mut now) = (tempfile::tempdir().unwrap(), Duration::ZERO);
+    let root = tempfile::tempdir().unwrap();
+    let mut now = Duration::ZERO;
     for (count, start) in (1..).zip([Start::Found, Start::Restart, Start::Restart]) {
         let config = Config::new(NodeId(1), Options::default()).unwrap();
         let mut settings = Settings::new("count", config, start);

@@ -124,7 +124,8 @@ impl Watch {
     }
 
     fn silent(&self) -> AskError {
-        let (path, timeout) = (self.path.clone(), self.timeout);
+        let path = self.path.clone();
+        let timeout = self.timeout;
         AskError::Silent { path, timeout }
     }
 

@@ -82,7 +82,8 @@ impl Client {
             Err(TryRecvError::Disconnected) => self.reply(error_response(&Stopped.to_string())),
             Err(TryRecvError::Empty) => return,
         }
-        (self.state, self.ready) = (State::Requesting, true);
+        self.state = State::Requesting;
+        self.ready = true;
     }
 
     pub(super) fn serve(&mut self, respond: &mut impl FnMut(&[u8]) -> Response) -> Progress {

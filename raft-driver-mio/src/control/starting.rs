@@ -26,7 +26,8 @@ impl std::fmt::Debug for Starting {
 impl Starting {
     /// Returns `None` if the data directory is unusable. The start then reports why.
     pub fn new(settings: &Settings) -> Option<Starting> {
-        let (lock, poll) = (crate::start::lock(settings).ok()?, Poll::new().ok()?);
+        let lock = crate::start::lock(settings).ok()?;
+        let poll = Poll::new().ok()?;
         Some(Starting {
             control: Control::bind(settings, lock.owner(), poll.registry(), 0).ok()?,
             poll,

@@ -55,7 +55,8 @@ impl Lanes {
             (Lane::Transfer, "raft-transfer"),
         ];
         for (lane, name) in lanes.into_iter().filter(|_| state.is_some()) {
-            let (mut disk, requests) = (disk.split_off(lane), requests.clone());
+            let mut disk = disk.split_off(lane);
+            let requests = requests.clone();
             // After a sync, the log's thread sends the acknowledgement itself, which saves a wakeup.
             let turn = if lane == Lane::Log {
                 Turn::CurrentThread

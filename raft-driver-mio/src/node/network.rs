@@ -107,7 +107,8 @@ impl Network {
             }
             return Some(event);
         }
-        (self.taken, self.taken_by_tcp) = (0, 0);
+        self.taken = 0;
+        self.taken_by_tcp = 0;
         None
     }
 

@@ -32,8 +32,10 @@ impl Resolver {
     }
 
     pub(crate) fn resolve(&self, lookup: Lookup) {
-        let (sender, waker) = (self.sender.clone(), Arc::clone(&self.waker));
-        let (name, host) = (lookup.clone(), local_name(&lookup.host, self.listen));
+        let sender = self.sender.clone();
+        let waker = Arc::clone(&self.waker);
+        let name = lookup.clone();
+        let host = local_name(&lookup.host, self.listen);
         let run = move || {
             let result = (host, name.port).to_socket_addrs();
             // The node may have stopped.

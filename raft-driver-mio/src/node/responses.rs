@@ -63,8 +63,8 @@ impl Driver {
             }
             Some(Reply::Change(Err(error))) => error_response(&error.to_string()),
             Some(Reply::Transfer(Ok(to)) | Reply::TransferPending(to)) => {
-                let (term, stopping) =
-                    (self.member.view().term, self.member.stats().waits_for_host);
+                let term = self.member.view().term;
+                let stopping = self.member.stats().waits_for_host;
                 json!({ "ok": true, "to": to, "term": term, "stopping": stopping }).to_string()
             }
             Some(Reply::Transfer(Err(error))) => error_response(&error.to_string()),

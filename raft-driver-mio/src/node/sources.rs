@@ -86,7 +86,8 @@ mod tests {
 
     #[test]
     fn the_listen_address_is_used_where_it_can_reach_the_peer() {
-        let (own, peer) = ("192.0.2.1:1", "192.0.2.2:1");
+        let own = "192.0.2.1:1";
+        let peer = "192.0.2.2:1";
         for (listen, to, outcomes, is_used) in [
             (own, peer, &[][..], true),
             ("127.0.0.2:1", "127.0.0.3:1", &[], true),
@@ -102,7 +103,8 @@ mod tests {
             (own, peer, &[Unreachable, Established, Refused], false),
             (own, peer, &[Unreachable, Established, Unreachable], true),
         ] {
-            let (mut sources, to) = (Sources::new(listen.parse().unwrap()), to.parse().unwrap());
+            let mut sources = Sources::new(listen.parse().unwrap());
+            let to = to.parse().unwrap();
             for outcome in outcomes {
                 sources.learn(sources.choose(to), to, *outcome);
             }

@@ -9,8 +9,12 @@ use crate::status::{Leadership, Lost, PeerStatus, Status};
 
 /// Collects the parts of the status that only the node's thread can access.
 pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Timings) -> Status {
-    let (now, view, mut stats) = (Instant::now(), member.view(), member.stats());
-    let (state, config, leader) = (member.state(), &member.settings().config, view.leader);
+    let now = Instant::now();
+    let view = member.view();
+    let mut stats = member.stats();
+    let state = member.state();
+    let config = &member.settings().config;
+    let leader = view.leader;
     let address_of = |id| match network.endpoint.peers().find(|peer| peer.id == id) {
         Some(peer) => peer.address,
         None => (id == config.id()).then_some(network.listen),
@@ -32,7 +36,8 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
             .peers()
             .any(|peer| peer.id == id && peer.is_heard_within(within, now.since_start()))
     };
-    let (socket, tcp) = (&network.socket, network.socket.tcp.as_ref());
+    let socket = &network.socket;
+    let tcp = network.socket.tcp.as_ref();
     Status {
         cluster: member.settings().cluster.clone(),
         node_id: config.id(),

@@ -227,7 +227,8 @@ impl Tcp {
     pub(super) fn connect(&mut self, id: Connection, mut to: SocketAddr, max_segment: Option<u16>) {
         // The UDP socket of a dual-stack node needs mapped addresses, which not every system accepts for TCP.
         to.set_ip(to.ip().to_canonical());
-        let (from, began) = (self.sources.choose(to), now());
+        let from = self.sources.choose(to);
+        let began = now();
         let mut attempt = Attempt {
             from,
             to,

@@ -16,7 +16,8 @@ pub(super) fn run_on<T: Send + 'static>(
 ) -> T {
     let slot = Arc::new(Mutex::new(Some(work)));
     let take = move || slot.lock().unwrap_or_else(PoisonError::into_inner).take();
-    let (take_there, (sender, result)) = (take.clone(), channel());
+    let take_there = take.clone();
+    let (sender, result) = channel();
     let _ = lane.send(LaneWork::Borrowed(Box::new(move || {
         let _ = take_there().map(|work| sender.send(work()));
     })));
@@ -54,7 +55,8 @@ mod tests {
 
     #[test]
     fn the_caller_runs_the_work_once_if_the_lane_is_busy() {
-        let ((lane, queue), runs) = (channel(), Arc::new(AtomicU32::new(0)));
+        let (lane, queue) = channel();
+        let runs = Arc::new(AtomicU32::new(0));
         let counter = Arc::clone(&runs);
         assert_eq!(
             run_on(&lane, move || counter.fetch_add(1, Ordering::SeqCst)),

@@ -89,7 +89,8 @@ impl<S: StateMachine> Calls<S> {
         change: impl FnOnce(&mut State<S>, Duration) -> T,
     ) -> T {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let (now, mut has_sent) = (self.began.elapsed(), false);
+        let now = self.began.elapsed();
+        let mut has_sent = false;
         let result = change(&mut state, now);
         while let Some(request) = Input::from_caller(&mut state.caller, now) {
             self.requests.enqueue(request);

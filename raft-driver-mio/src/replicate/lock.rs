@@ -61,7 +61,8 @@ impl<T> Drop for Writer<'_, T> {
         if queue.writers > 0 || queue.tasks.is_empty() {
             return;
         }
-        let (tasks, (pass, passes)) = (std::mem::take(&mut queue.tasks), channel());
+        let tasks = std::mem::take(&mut queue.tasks);
+        let (pass, passes) = channel();
         queue.woken = Some((passes, Instant::now() + std::mem::take(&mut queue.pause)));
         // Unlock first, because a waker may poll its task at once.
         drop(queue);
@@ -108,7 +109,8 @@ impl<T> Lock<T> {
 
     /// Is pending while a thread writes.
     pub(super) async fn reading<R>(&self, look: impl FnOnce(&T) -> R) -> R {
-        let (mut pause, mut pass) = (FIRST_PAUSE, None);
+        let mut pause = FIRST_PAUSE;
+        let mut pass = None;
         loop {
             let woken = match self.read_or_enqueue(pause) {
                 Ok(value) => return look(&value),
@@ -168,7 +170,8 @@ mod tests {
 
     #[test]
     fn a_writer_that_never_rests_does_not_starve_a_task() {
-        let (lock, is_done) = (Lock::new(()), AtomicBool::new(false));
+        let lock = Lock::new(());
+        let is_done = AtomicBool::new(false);
         let mut task = pin!(lock.reading(|_| ()));
         std::thread::scope(|scope| {
             scope.spawn(|| {

@@ -88,7 +88,8 @@ impl Readers {
 
     /// Returns a receiver for the applied index, which resolves once that has reached `index`.
     pub(super) fn reaches(&self, index: LogIndex) -> OneshotReceiver<LogIndex> {
-        let ((sender, receiver), mut progress) = (oneshot(), self.lock());
+        let (sender, receiver) = oneshot();
+        let mut progress = self.lock();
         if progress.applied >= index {
             sender.send(progress.applied);
         } else if progress.end.is_none() {
@@ -105,7 +106,8 @@ impl Readers {
 
     /// Starts a linearizable read. Returns a receiver for the applied index, and an input if the member must obtain a read index.
     pub(super) fn begin_read(&self, node: &Shared) -> (OneshotReceiver<LogIndex>, Option<Input>) {
-        let ((sender, receiver), mut progress) = (oneshot(), self.lock());
+        let (sender, receiver) = oneshot();
+        let mut progress = self.lock();
         if progress.end.is_some() {
             return (receiver, None);
         }

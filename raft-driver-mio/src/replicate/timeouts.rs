@@ -37,7 +37,8 @@ impl Timeouts {
 
     /// Returns `None` on timeout. That happens at once if the system refuses the thread, because the wait might otherwise never end.
     pub(super) async fn limit<F: Future>(self: &Arc<Self>, future: F) -> Option<F::Output> {
-        let (mut future, mut timer) = (pin!(future), None);
+        let mut future = pin!(future);
+        let mut timer = None;
         poll_fn(|context| {
             if let Poll::Ready(output) = future.as_mut().poll(context) {
                 return Poll::Ready(Some(output));
@@ -53,9 +54,11 @@ impl Timeouts {
     }
 
     fn start_timer(self: &Arc<Self>) -> OneshotReceiver<()> {
-        let ((sender, timer), mut state) = (oneshot(), self.state());
+        let (sender, timer) = oneshot();
+        let mut state = self.state();
         if state.thread.is_none() {
-            let (timeouts, (sender, dropped)) = (Arc::downgrade(self), channel());
+            let timeouts = Arc::downgrade(self);
+            let (sender, dropped) = channel();
             match spawn("raft-timeouts", move || run(&timeouts, &dropped)) {
                 Ok(_) => state.thread = Some(sender),
                 Err(_) => return timer,
@@ -67,7 +70,8 @@ impl Timeouts {
 
     /// Wakes the tasks whose time is up, and returns the earliest time at which that can happen again.
     fn expire(&self) -> Instant {
-        let (mut state, now) = (self.state(), Instant::now());
+        let mut state = self.state();
+        let now = Instant::now();
         let count = state.timers.partition_point(|(due, _)| *due <= now);
         let expired: Vec<_> = state.timers.drain(..count).collect();
         let next = state

@@ -92,7 +92,9 @@ impl Log {
 
 /// The clear header of a sealed datagram for `node`: version, key, cluster, source and destination.
 fn header(cluster: &str, node: &str, peer: &str, key: &str) -> Result<Vec<u8>, Box<dyn Error>> {
-    let (key, peer, node): (u8, u64, u64) = (key.parse()?, peer.parse()?, node.parse()?);
+    let key: u8 = key.parse()?;
+    let peer: u64 = peer.parse()?;
+    let node: u64 = node.parse()?;
     let cluster = crc32fast::hash(cluster.as_bytes()).to_le_bytes();
     let header = (0x21_u8, key, cluster, peer, node);
     Ok(postcard::to_vec(&header)?)
@@ -104,12 +106,14 @@ fn flood(
     seconds: &str,
     mut datagram: Vec<u8>,
 ) -> Result<(), Box<dyn Error>> {
-    let (rate, seconds): (f64, f64) = (rate.parse()?, seconds.parse()?);
+    let rate: f64 = rate.parse()?;
+    let seconds: f64 = seconds.parse()?;
     let socket = UdpSocket::bind("0.0.0.0:0")?;
     socket.connect(address)?;
     // The length of a heartbeat.
     datagram.resize(85, 0x5a);
-    let (start, mut sent) = (StdInstant::now(), 0.0);
+    let start = StdInstant::now();
+    let mut sent = 0.0;
     while start.elapsed().as_secs_f64() < seconds {
         let due = start.elapsed().as_secs_f64() * rate;
         while sent < due {

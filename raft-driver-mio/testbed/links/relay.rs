@@ -123,7 +123,9 @@ fn receive<'a>(from: &mut File, buffer: &'a mut [u8]) -> io::Result<Option<&'a [
 fn main() -> io::Result<()> {
     let mut tun = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut control = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-    let (mut relay, mut buffer, start) = (Relay::default(), [0; 2048], Instant::now());
+    let mut relay = Relay::default();
+    let mut buffer = [0; 2048];
+    let start = Instant::now();
     relay.link.bytes_per_second = f64::INFINITY;
     loop {
         if let Some(request) = receive(&mut control, &mut buffer)? {

@@ -166,7 +166,8 @@ fn serve(db: &Db<App>, mut stream: &UnixStream) -> io::Result<()> {
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     tracing_subscriber::fmt().init();
     let config: Config = serde_json::from_str(&env::args().nth(1).ok_or("usage: service JSON")?)?;
-    let (id, nodes) = (config.id, config.nodes);
+    let id = config.id;
+    let nodes = config.nodes;
     let mut settings = Settings::new("test", NodeId(id), nodes[&id], config.state_dir);
     settings.keys = Some(Keyring::read(&config.key_file)?);
     // A light load must also compact the log often.
@@ -182,7 +183,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .map(|(id, address)| (NodeId(id), address.into()))
         .collect();
     let db = Db::<App>::with_procedures(settings.with_start(start), config.backup.as_deref())?;
-    let (listener, shared) = (UnixListener::bind(config.socket)?, db.clone());
+    let listener = UnixListener::bind(config.socket)?;
+    let shared = db.clone();
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let db = shared.clone();

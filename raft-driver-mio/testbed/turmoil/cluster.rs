@@ -165,7 +165,8 @@ impl Cluster {
         let dirs = ALL.map(|index| SimDir::new(Random::new(seed, Stream::Disk { index })));
         let history = Rc::<RefCell<History>>::default();
         for index in ALL {
-            let (dir, history) = (dirs[index].clone(), history.clone());
+            let dir = dirs[index].clone();
+            let history = history.clone();
             sim.host(HOSTS[index], move || {
                 run_member(index, seed, dir.clone(), history.clone())
             });

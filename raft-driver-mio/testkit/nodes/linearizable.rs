@@ -39,7 +39,8 @@ impl Stall {
     where
         S: Storage + 'static,
     {
-        let ((enter, entered), (_release, release)) = (channel(), channel());
+        let (enter, entered) = channel();
+        let (_release, release) = channel();
         let waker = Waker::from(Arc::new(Gate {
             entered: enter,
             release: release.into(),
@@ -132,12 +133,15 @@ where
     S: Storage + 'static,
     C: FnMut(&History) + Send,
 {
-    let (history, done) = (History::default(), AtomicBool::new(false));
+    let history = History::default();
+    let done = AtomicBool::new(false);
     let nodes: Vec<Handle> = members.iter().map(|node| node.node().clone()).collect();
     std::thread::scope(|scope| {
         let _done = Done(&done);
         for (writer, reader) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)].repeat(2) {
-            let (mut client, history, done) = (connect(writer, reader), &history, &done);
+            let mut client = connect(writer, reader);
+            let history = &history;
+            let done = &done;
             scope.spawn(move || {
                 while !done.load(SeqCst) {
                     client(history);

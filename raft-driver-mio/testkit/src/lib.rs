@@ -70,7 +70,8 @@ pub fn directory() -> TempDir {
 pub fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in directory.read_dir().expect("a directory").flatten() {
-        let (name, path) = (PathBuf::from(entry.file_name()), entry.path());
+        let name = PathBuf::from(entry.file_name());
+        let path = entry.path();
         if path.is_dir() {
             found.extend(
                 files(&path)

@@ -41,7 +41,8 @@ impl Lines {
     }
 
     fn next_until(&self, deadline: Instant) -> Option<String> {
-        let (mut all, index) = (self.all.borrow_mut(), self.read.get());
+        let mut all = self.all.borrow_mut();
+        let index = self.read.get();
         if index == all.len() {
             let patience = deadline.saturating_duration_since(Instant::now());
             match self.pipe.recv_timeout(patience) {

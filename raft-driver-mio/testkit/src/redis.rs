@@ -43,7 +43,8 @@ impl Client {
 
 /// Sends the commands and `QUIT` on a new connection, and returns all that the server sends.
 pub fn responses(address: &str, commands: &str) -> String {
-    let (mut client, mut text) = (Client::connect(address), String::new());
+    let mut client = Client::connect(address);
+    let mut text = String::new();
     client.send(&format!("{commands}\r\nQUIT\r\n"));
     client.0.read_to_string(&mut text).expect("responses");
     text

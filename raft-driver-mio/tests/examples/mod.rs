@@ -32,7 +32,8 @@ fn member() {
         return;
     };
     let (example, id) = member.split_once('-').expect("a number");
-    let (id, base) = (id.parse().expect("a number"), base.parse().expect("a port"));
+    let id = id.parse().expect("a number");
+    let base = base.parse().expect("a port");
     let ended = match example {
         "visits" => visits::run(id, base, options()),
         "storage" => storage::run(id, base),
@@ -100,7 +101,8 @@ fn count_on(members: &mut [Member], count: &mut usize) {
 }
 
 fn survives_the_death_of_all_members(example: &str) {
-    let (ports, mut count) = (Ports::claim(), 0);
+    let ports = Ports::claim();
+    let mut count = 0;
     let directory = directory();
     for _ in 0..3 {
         count_on(&mut start_all(example, &ports, &directory), &mut count);
@@ -121,7 +123,8 @@ fn a_storage_survives_the_death_of_all_members_in_ci() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn members_switch_from_a_storage_to_a_database_one_at_a_time_in_ci() {
-    let (ports, mut count) = (Ports::claim(), 0);
+    let ports = Ports::claim();
+    let mut count = 0;
     let directory = directory();
     let mut members = start_all("storage", &ports, &directory);
     count_on(&mut members, &mut count);
@@ -160,15 +163,17 @@ fn the_example_keeps_the_rules_of_a_database_in_ci() {
 fn a_member_keeps_no_copy_of_its_database() {
     const PAGE: usize = 10_000;
     const MAX_LOG: u64 = 1 << 18;
-    let (ports, mut place) = (Ports::claim(), Place::default());
-    let (dir, address) = (
-        place.0.path().join("raft"),
-        ([127, 0, 0, 1], ports.base() + 1),
-    );
+    let ports = Ports::claim();
+    let mut place = Place::default();
+    let dir = place.0.path().join("raft");
+    let address = ([127, 0, 0, 1], ports.base() + 1);
     let mut settings =
         Settings::new("copy", NodeId(1), SocketAddr::from(address), &dir).with_start(Start::Found);
-    (settings.alone, settings.max_log) = (true, MAX_LOG);
-    let (index, term, time) = (LogIndex(0), Term(0), Duration::ZERO);
+    settings.alone = true;
+    settings.max_log = MAX_LOG;
+    let index = LogIndex(0);
+    let term = Term(0);
+    let time = Duration::ZERO;
     let at = At {
         index,
         term,

@@ -185,7 +185,8 @@ fn three_nodes_grow_to_five_which_survive_the_loss_of_two() {
 fn a_backup_after_a_mistaken_deletion_leaves_the_earlier_one() {
     let dir = directory();
     let settings = |name| alone(name, dir.path().join(name)).with_start(Start::Auto);
-    let (mut state, key) = (Shop::default(), "receipt".to_owned());
+    let mut state = Shop::default();
+    let key = "receipt".to_owned();
     state.outbox.insert(key.clone(), "a@example.com".to_owned());
     let shop = replicate(settings("old"), state).expect("a node");
     let good = back_up(&shop, dir.path()).expect("a backup");

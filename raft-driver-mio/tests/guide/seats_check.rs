@@ -3,7 +3,8 @@ use std::collections::BTreeSet;
 use raft_driver_sim::{Check, Random};
 
 fn command(random: &mut Random, hall: &Hall) -> Command {
-    let (seat, token) = (random.below(50), random.below(1_000));
+    let seat = random.below(50);
+    let token = random.below(1_000);
     match random.pick(hall.holds.keys()) {
         Some(&token) if random.below(3) == 0 => Command::Confirm { token },
         _ => Command::Hold { seat, token },

@@ -2,7 +2,8 @@ use raft_driver_sim::cluster::{Cluster, Setup};
 
 #[test]
 fn a_hold_expires_after_ten_minutes() -> Result<(), Box<dyn std::error::Error>> {
-    let (seed, margin) = (1, Duration::from_secs(5));
+    let seed = 1;
+    let margin = Duration::from_secs(5);
     let mut cluster = Cluster::new(&Setup::default(), seed, |_| Hall::default(), None)?;
     let node = cluster.elect(margin)?;
     cluster.call(node, &Command::Hold { seat: 7, token: 1 }, margin)??;

@@ -87,8 +87,9 @@ fn a_cluster_goes_to_version_2_back_and_forward_again_without_losing_a_command()
     let hosts = Hosts(Cluster::bind(3, "127.0.0.1").expect("the loopback"));
     let nodes = [0, 1, 2].map(|index| Mutex::new(hosts.old(index)));
     let node = |index: usize| nodes[index].lock().expect("no panic").clone();
-    let (is_over, counted, in_doubt) =
-        (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
+    let is_over = AtomicBool::new(false);
+    let counted = AtomicU64::new(0);
+    let in_doubt = AtomicU64::new(0);
     let roll_out = |start: &dyn Fn(usize) -> Node| {
         for (index, slot) in nodes.iter().enumerate() {
             let before = counted.load(SeqCst);
@@ -103,7 +104,10 @@ fn a_cluster_goes_to_version_2_back_and_forward_again_without_losing_a_command()
     std::thread::scope(|scope| {
         let _end = Done(&is_over);
         for index in 0..3 {
-            let (node, is_over, counted, in_doubt) = (&node, &is_over, &counted, &in_doubt);
+            let node = &node;
+            let is_over = &is_over;
+            let counted = &counted;
+            let in_doubt = &in_doubt;
             scope.spawn(move || {
                 while !is_over.load(SeqCst) {
                     match node(index).visit() {
@@ -126,7 +130,8 @@ fn a_cluster_goes_to_version_2_back_and_forward_again_without_losing_a_command()
         roll_out(&|index| hosts.upgraded(index, None));
         wait_until("version 2 is active", || node(0).log().active_version == 2);
     });
-    let (counted, total) = (counted.into_inner(), node(0).visit().expect("a result") - 1);
+    let counted = counted.into_inner();
+    let total = node(0).visit().expect("a result") - 1;
     assert!((counted..=counted + in_doubt.into_inner()).contains(&total));
     (0..3).for_each(|index| node(index).stop());
 

@@ -18,7 +18,8 @@ fn oversized_datagrams_are_dropped() {
         oversized.resize(length, 0);
         oversized
     });
-    let (decisions, mut expected) = (decided(&duel.node), status(&duel.node));
+    let decisions = decided(&duel.node);
+    let mut expected = status(&duel.node);
     *expected.dropped.entry("malformed".to_owned()).or_default() += 3;
     let outsider = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
     deliver(&duel.node, &outsider, &oversized);

@@ -57,7 +57,8 @@ fn assert_is_abandoned(was_leader: bool, call: impl FnOnce(&Replicated<Visits>))
         assert_eq!(block_on(member.propose_async("new".to_owned())), Ok(count));
     }
     members.sort_by_cached_key(|node| node.lease().is_some() != was_leader);
-    let (cut, other) = (&members[0], &members[1]);
+    let cut = &members[0];
+    let other = &members[1];
     cut.isolate(true).expect("a running node");
     wait_until("it has no leader", || cut.latest().leader.is_none());
     call(cut);
@@ -223,7 +224,8 @@ fn a_leader_crash_only_delays_pending_futures() {
     let leader = wait_for("a leader", || {
         members.iter().position(|member| member.lease().is_some())
     });
-    let (dead, alive) = (&members[leader], &members[(leader + 1) % 3]);
+    let dead = &members[leader];
+    let alive = &members[(leader + 1) % 3];
     let in_flight = alive.try_propose("home".to_owned()).expect("free space");
     dead.abort();
     assert_eq!(block_on(in_flight), Ok(2));
@@ -274,7 +276,8 @@ pub(super) struct Task<'a, T>(Pin<Box<dyn Future<Output = T> + Send + 'a>>, Rece
 
 impl<'a, T> Task<'a, T> {
     pub(super) fn pending(future: impl Future<Output = T> + Send + 'a) -> Self {
-        let ((sender, woken), mut future) = (channel(), Box::pin(future));
+        let (sender, woken) = channel();
+        let mut future = Box::pin(future);
         let waker = Waker::from(Arc::new(Tell(sender)));
         assert!(
             future

@@ -16,7 +16,8 @@ fn count(visits: &Visits) -> u64 {
 fn concurrent_clients_see_a_linearizable_history() {
     let (_cluster, members) = three();
     check_under_faults(&members, |writer, reader| {
-        let (writer, reader) = (&members[writer], &members[reader]);
+        let writer = &members[writer];
+        let reader = &members[reader];
         move |history: &History| {
             history.increment(|| writer.propose("home".to_owned()).ok());
             history.read(|| reader.read(count).ok());

@@ -28,7 +28,8 @@ fn start(cluster: &Cluster, id: u64, start: Start) -> (Replicated<Visits>, PeerA
     let like = first.settings(false);
     let dir = first.state_dir.with_file_name(id.to_string());
     let mut settings = Settings::new("test", NodeId(id), socket, dir).with_start(start);
-    (settings.keys, settings.options) = (like.keys, like.options);
+    settings.keys = like.keys;
+    settings.options = like.options;
     settings.peers = vec![(first.id, known.into())];
     (
         replicate(settings, Visits::default()).expect("a member"),
@@ -134,7 +135,8 @@ fn a_member_joins_and_another_leaves() {
 #[test]
 fn a_member_that_reports_its_removal_refuses_commands_although_its_state_machine_lags() {
     let (_cluster, members) = three();
-    let (stays, leaves) = (&members[0], &members[1]);
+    let stays = &members[0];
+    let leaves = &members[1];
     assert_eq!(leaves.propose("home".to_owned()), Ok(1));
     let stall = Stall::after_next_entry(leaves);
     assert_eq!(stays.propose("home".to_owned()), Ok(2));

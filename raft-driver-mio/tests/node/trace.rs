@@ -50,11 +50,13 @@ impl Traces {
         let knows = matches!(*key, "event" | "started");
         assert_eq!(line["state"]["role"].is_object(), knows, "{line}");
         if let Some(send) = line["action"].get("Send") {
-            let (to, message) = (send["to"].to_string(), send["message"].to_string());
+            let to = send["to"].to_string();
+            let message = send["message"].to_string();
             self.sent.insert((node.to_string(), to, message));
         }
         if let Some(receive) = line["event"].get("Receive") {
-            let (from, message) = (receive["from"].to_string(), receive["message"].to_string());
+            let from = receive["from"].to_string();
+            let message = receive["message"].to_string();
             self.received.push((from, node.to_string(), message));
         }
         if let Some(leads) = line["action"]["Leadership"].get("Gained") {

@@ -115,7 +115,8 @@ fn example(id: &str, dir: &tempfile::TempDir) -> Command {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn the_example_names_a_missing_member_when_its_call_times_out_in_ci() {
-    let (_ports, dir) = (reserve_ports(), directory());
+    let _ports = reserve_ports();
+    let dir = directory();
     let Process(member) = &mut Process(
         example("1", &dir)
             .stderr(Stdio::piped())
@@ -128,7 +129,8 @@ fn the_example_names_a_missing_member_when_its_call_times_out_in_ci() {
 
 #[test]
 fn the_example_runs_as_printed_and_keeps_its_count_across_a_restart() {
-    let (_ports, dir) = (reserve_ports(), directory());
+    let _ports = reserve_ports();
+    let dir = directory();
     let mut count = 0;
     for _start in 0..2 {
         let mut members =

@@ -35,7 +35,8 @@ fn unpack(sample: &str) -> (TempDir, PathBuf) {
 pub(super) fn settings(dir: &Path, start: Start) -> Settings {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
     let mut settings = Settings::new("shop", NodeId(1), socket, dir);
-    (settings.alone, settings.max_log) = (true, 64 << 10);
+    settings.alone = true;
+    settings.max_log = 64 << 10;
     settings.with_start(start)
 }
 

@@ -123,7 +123,9 @@ fn a_follower_exchanges_the_packets_of_the_previous_release() {
             Admin::ChangeMembers(MemberChange::Promote(NodeId(9))),
         )
     };
-    let (mut outputs, mut ticket, mut read) = (Outputs::default(), None, None);
+    let mut outputs = Outputs::default();
+    let mut ticket = None;
+    let mut read = None;
     for line in V0_2_0.text("packets.txt").lines() {
         run(&mut member, &mut outputs);
         match line {

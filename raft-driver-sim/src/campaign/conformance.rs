@@ -112,7 +112,8 @@ fn operate(world: &mut World, random: &mut Random) -> Result<(), Violation> {
     let until = world.now() + T / 20 * random.below(10) as u32;
     let is_elected = world.run_until_or(until, |world| world.stats().leaderships > elections)?;
     let nodes = world.node_ids().count() as u64;
-    let (node, other) = (NodeId(random.below(nodes)), NodeId(random.below(nodes)));
+    let node = NodeId(random.below(nodes));
+    let other = NodeId(random.below(nodes));
     let leader = random.pick(leaders(world)).unwrap_or(node);
     if is_elected {
         // A new leader has no lease, so a majority must confirm this read.

@@ -46,7 +46,8 @@ impl Agreement {
 
     /// Only a leader may commit. Call this after each output, because a leader may step down within its turn.
     pub(super) fn check_commit(&mut self, node: NodeId, member: &Member) -> Result<(), String> {
-        let (state, known) = (member.state(), self.commit);
+        let state = member.state();
+        let known = self.commit;
         let commit = state.commit();
         if commit <= known {
             return Ok(());
@@ -80,7 +81,8 @@ impl Agreement {
 
     /// Compares what a member has committed since the last call with what the others have committed at the same indexes.
     pub(super) fn compare(&mut self, node: NodeId, member: &Member) -> Result<(), String> {
-        let (state, disk) = (member.state(), member.disk().unwrap_or_default());
+        let state = member.state();
+        let disk = member.disk().unwrap_or_default();
         self.disks.insert(disk);
         self.check_leader_is_complete(node, state)?;
         // A member that starts over as a new disk begins with an empty log.

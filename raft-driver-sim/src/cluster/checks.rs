@@ -60,7 +60,8 @@ impl Hosts<'_> {
     }
 
     pub(super) fn check_health(&mut self, node: NodeId, member: &Member) {
-        let (now, commit) = (self.now(), self.agreement.commit());
+        let now = self.now();
+        let commit = self.agreement.commit();
         if !self.host(node).placement.may_count() {
             return;
         }

@@ -163,7 +163,8 @@ impl Clients {
                 }
             }
         }
-        let (runs, allowed) = (self.history.results().len(), self.submitted - self.refused);
+        let runs = self.history.results().len();
+        let allowed = self.submitted - self.refused;
         if runs > allowed && !cluster.exempts(Exemption::AlarmCommands, self.has_alarms) {
             let text = format!("{runs} commands have run, but only {allowed} were accepted");
             return Err((Promise::ExactlyOnce, text));
@@ -201,7 +202,8 @@ impl Clients {
     /// Matches a response to the earliest unmatched command with this result, which leaves the most choice for later responses. Commands are
     /// numbered as they are sent, so only one that was abandoned can have run after a higher number.
     fn acknowledge(&mut self, command: &Command, result: &[u8]) -> Result<(), Broken> {
-        let (results, overtaken) = (self.history.results(), &self.history.overtaken);
+        let results = self.history.results();
+        let overtaken = &self.history.overtaken;
         let candidates = (command.applied_before..results.len())
             .filter(|index| !self.matched.contains(index) && results[*index] == result);
         let best = candidates.min_by_key(|index| overtaken.contains(index));

@@ -121,7 +121,8 @@ impl Content {
     /// Simulates a torn write. The file grows by a random part of its new length, and a random subset of the dirty sectors reaches the
     /// disk. The other sectors keep their old bytes, or are zero.
     fn tear(&mut self, random: &mut Random) {
-        let (old, mut length) = (self.stable.len(), self.cached.len().max(self.stable.len()));
+        let old = self.stable.len();
+        let mut length = self.cached.len().max(self.stable.len());
         if random.below(2) == 0 {
             length = random.between(old as u64, length as u64) as usize;
         }
@@ -129,7 +130,8 @@ impl Content {
         // Simulated writes are short, so most sectors are short too.
         let sector = [1, 16, 64, 512][random.below(4) as usize];
         let lost_of_eight = [0, 1, 4][random.below(3) as usize];
-        let (mut begin, end) = (self.dirty.start, self.dirty.end.min(length));
+        let mut begin = self.dirty.start;
+        let end = self.dirty.end.min(length);
         while begin < end {
             let next = (begin + 1).next_multiple_of(sector).min(end);
             if random.below(8) >= lost_of_eight {

@@ -85,7 +85,8 @@ impl Hosts<'_> {
     }
 
     fn cause_of(&self, node: NodeId, exit: &Exit, text: &str) -> Option<Exemption> {
-        let (host, disk) = (self.host(node), self.disk(node));
+        let host = self.host(node);
+        let disk = self.disk(node);
         let segments = disk.list("log").unwrap_or_default();
         let has_log = segments.iter().any(|name| name.parse::<u64>().is_ok());
         let is_unusable = exit.store_error().is_some_and(StoreError::is_lost);

@@ -171,7 +171,8 @@ impl Hosts<'_> {
 
     /// Cuts or restores a link in one direction.
     pub fn set_cut(&mut self, from: NodeId, to: NodeId, is_cut: bool) {
-        let (a, b) = (from.0 as usize, to.0 as usize);
+        let a = from.0 as usize;
+        let b = to.0 as usize;
         if a != b && self.wires.network.is_cut(a, b) != is_cut {
             self.wires.network.set_cut(a, b, is_cut);
             let fault = if is_cut {
@@ -216,7 +217,8 @@ impl Hosts<'_> {
     /// the later call counts.
     pub fn set_link_delay(&mut self, node: NodeId, delay: Duration) {
         for peer in self.node_ids() {
-            let (a, b) = (node.0 as usize, peer.0 as usize);
+            let a = node.0 as usize;
+            let b = peer.0 as usize;
             self.wires.network.set_extra_delay(a, b, delay);
             self.wires.network.set_extra_delay(b, a, delay);
         }
@@ -231,7 +233,8 @@ impl Hosts<'_> {
     /// Clears the faults of a machine and restores its links. It does not start the process, or reset bandwidths, clocks and flipped bits.
     pub fn heal(&mut self, node: NodeId) {
         self.set_paused(node, false);
-        let (durations, now) = (LANES.map(|_| self.setup.jobs.clone()), self.now());
+        let durations = LANES.map(|_| self.setup.jobs.clone());
+        let now = self.now();
         let host = self.host_mut(node);
         host.scheduled_crash = None;
         host.stalled = Default::default();

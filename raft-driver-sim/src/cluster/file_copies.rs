@@ -25,7 +25,8 @@ pub(super) struct Wait {
 
 impl Wait {
     fn may_end(&self, member: &Member) -> bool {
-        let (state, own) = (member.state(), member.settings().config.id());
+        let state = member.state();
+        let own = member.settings().config.id();
         let mut voters = state.membership().voters();
         member.disk() != Some(self.disk)
             || voters.all(|id| id == own || self.heard.contains(&id))

@@ -107,7 +107,8 @@ impl Health {
     }
 
     fn follow(&mut self, now: Time, node: NodeId, member: &Member) {
-        let (state, disk) = (member.state(), member.disk().unwrap_or_default());
+        let state = member.state();
+        let disk = member.disk().unwrap_or_default();
         if self.nodes.get(&node).is_some_and(|node| node.disk != disk) {
             self.started(node);
         }
@@ -153,7 +154,8 @@ impl Health {
         member: &Member,
         log: &LogStatus,
     ) -> Result<(), String> {
-        let (id, limit) = (member.settings().config.id(), max_staleness(member));
+        let id = member.settings().config.id();
+        let limit = max_staleness(member);
         let is_old = |time: Time| now.since(time) > limit;
         while self.commits.get(1).is_some_and(|commit| is_old(commit.0)) {
             self.commits.pop_front();

@@ -228,14 +228,16 @@ impl<'a> Hosts<'a> {
             while self.wires.woken != 0 {
                 let node = NodeId(self.wires.woken.trailing_zeros().into());
                 self.wires.woken &= self.wires.woken - 1;
-                let (host, now) = (&mut self.hosts[node.0 as usize], self.wires.now);
+                let host = &mut self.hosts[node.0 as usize];
+                let now = self.wires.now;
                 if host.scheduled_at(now) > now {
                     host.wake = host.wake.min(now);
                 } else if host.runs() {
                     return Some((node, None));
                 }
             }
-            let (mut due, mut first) = (self.transport.due().unwrap_or(NEVER), None);
+            let mut due = self.transport.due().unwrap_or(NEVER);
+            let mut first = None;
             for (id, host) in (0..).zip(&self.hosts) {
                 let time = host.due(self.now());
                 if time < due {
@@ -288,7 +290,8 @@ impl<'a> Hosts<'a> {
         host.error = None;
         host.knows_damage = false;
         host.counts.starts += 1;
-        let (index, starts) = (node.0 as usize, host.counts.starts);
+        let index = node.0 as usize;
+        let starts = host.counts.starts;
         Random::new(self.seed, Stream::Node { index, starts })
     }
 
@@ -319,7 +322,8 @@ impl<'a> Hosts<'a> {
 
     /// Delivers a member's inputs and performs its outputs, until it waits.
     pub(super) fn turn(&mut self, node: NodeId, process: &mut dyn Process) {
-        let (index, now) = (node.0 as usize, self.local_time(node));
+        let index = node.0 as usize;
+        let now = self.local_time(node);
         self.turns += 1;
         if self.hosts[index].is_applying() {
             process.handle(Input::Applying);
@@ -364,8 +368,8 @@ impl<'a> Hosts<'a> {
                     if let Err(violation) = process.member().check() {
                         self.fail(Promise::Runs, format!("node {node}: {violation}"));
                     }
-                    let (placement, admitted) =
-                        (self.hosts[index].placement, &mut self.admitted_disks);
+                    let placement = self.hosts[index].placement;
+                    let admitted = &mut self.admitted_disks;
                     if let Err(text) = placement.check(node, process.member(), admitted) {
                         self.fail(Promise::StaysOut, text);
                     }
@@ -430,7 +434,8 @@ impl<'a> Hosts<'a> {
     }
 
     fn send(&mut self, from: NodeId, to: NodeId, packet: Packet) {
-        let (mut is_request, mut bytes) = (true, packet.size());
+        let mut is_request = true;
+        let mut bytes = packet.size();
         if let Some(message) = packet.message() {
             if self.host(from).placement.may_count() {
                 self.safety.sent(self.host(from).disk, to, &message);

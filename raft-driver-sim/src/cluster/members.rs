@@ -141,11 +141,10 @@ impl<'a, S: Storage> Cluster<'a, S> {
             self.members[id.0 as usize] = None;
             self.disks[id.0 as usize] = None;
         }
-        let (random, now) = (self.hosts.begin_start(node), self.local_time(node));
-        let (mut settings, dir) = (
-            self.settings_of_start(node),
-            Arc::new(self.disk(node).clone()),
-        );
+        let random = self.hosts.begin_start(node);
+        let now = self.local_time(node);
+        let mut settings = self.settings_of_start(node);
+        let dir = Arc::new(self.disk(node).clone());
         self.hosts.load_binary(node, &mut settings);
         if self.setup.is_provisional && settings.start == Start::Found {
             // This fails if an interrupted start has already created the file.
@@ -153,7 +152,8 @@ impl<'a, S: Storage> Cluster<'a, S> {
             let _ = files.and_then(|(_, files)| files.accept());
             settings.start = Start::Restart;
         }
-        let (backup, mut opened) = (self.host_mut(node).backup.take(), None);
+        let backup = self.host_mut(node).backup.take();
+        let mut opened = None;
         let replay = self.check_replay.map(|check| (check, dir.copy()));
         let survives = self.hosts.survives(node, None, &mut || {
             let state = (self.open)(node, settings.config.id(), &dir);
@@ -259,7 +259,8 @@ impl<'a, S: Storage> Cluster<'a, S> {
         let member = self.members[node.0 as usize]
             .as_mut()
             .expect("only a running member has jobs");
-        let (before, mut job) = (comparable_at(member.machine().replica()), Some(job));
+        let before = comparable_at(member.machine().replica());
+        let mut job = Some(job);
         let mut run = || self.outcomes = job.take().map(|job| member.run(job)).unwrap_or_default();
         let survives = self.hosts.survives(node, self.last_lane, &mut run);
         let replica = member.machine().replica();
@@ -288,20 +289,21 @@ impl<'a, S: Storage> Cluster<'a, S> {
 
     /// Runs a job on the files. Returns whether the process survived.
     fn run_on_disk(&mut self, node: NodeId, job: Job) -> bool {
-        let (lane, syncs_before, now) = (job.lane(), self.disk(node).syncs(), self.now());
+        let lane = job.lane();
+        let syncs_before = self.disk(node).syncs();
+        let now = self.now();
         self.last_lane = Some(lane);
         let machine = self.process(node).machine();
-        let (is_database, applied) = (
-            machine
-                .state()
-                .is_ok_and(|state| state.database().is_some()),
-            machine.applied(),
-        );
+        let is_database = machine
+            .state()
+            .is_ok_and(|state| state.database().is_some());
+        let applied = machine.applied();
         let files_before = self.disk(node).files_created();
         let disks = self.disks[node.0 as usize]
             .as_mut()
             .expect("only a running member has jobs");
-        let (mut job, mut done) = (Some(job), None);
+        let mut job = Some(job);
+        let mut done = None;
         let mut run = || done = job.take().map(|job| disks[lane as usize].run(job));
         if !self.hosts.survives(node, Some(lane), &mut run) {
             return false;

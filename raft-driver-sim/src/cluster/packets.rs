@@ -194,7 +194,8 @@ impl Packets {
         }
         let ready = wires.now + 2 * wires.network.stream_delay(from, to);
         for (a, b) in [(from, to), (to, from)] {
-            (self.links[a][b].is_open, self.links[a][b].free_at) = (true, ready);
+            self.links[a][b].is_open = true;
+            self.links[a][b].free_at = ready;
         }
         true
     }
@@ -268,7 +269,8 @@ impl Packets {
         to: usize,
         packet: Option<Packet>,
     ) {
-        let (end, sender) = (&mut self.ends[to], NodeId(from as u64));
+        let end = &mut self.ends[to];
+        let sender = NodeId(from as u64);
         if !end.is_up || end.inputs.len() >= SOCKET_BUFFER_DATAGRAMS {
             return;
         }

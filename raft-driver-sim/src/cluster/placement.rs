@@ -97,7 +97,8 @@ impl Hosts<'_> {
         self.crash(node, Crash::Kill);
         for machine in self.node_ids() {
             if self.host(machine).placement != Placement::FormerSite {
-                let (now, time) = (self.now(), Some(cache_time()));
+                let now = self.now();
+                let time = Some(cache_time());
                 self.wires.addresses.cache(machine, node, now, time);
             }
         }
@@ -145,11 +146,13 @@ impl Hosts<'_> {
         self.clone_host(node, first);
         self.copy_settings(node, second);
         let address = |machine| self.wires.addresses.of(machine).to_string();
-        let (survivor, added) = ((node, address(first)), (second, address(second)));
+        let survivor = (node, address(first));
+        let added = (second, address(second));
         for (machine, (id, address), peer) in
             [(first, &survivor, &added), (second, &added, &survivor)]
         {
-            let (options, host) = (self.setup.options, self.host_mut(machine));
+            let options = self.setup.options;
+            let host = self.host_mut(machine);
             host.placement = Placement::Mistaken;
             host.settings.config = Config::new(*id, options).expect("the options are valid");
             host.settings.address = Some(address.clone());
@@ -163,7 +166,8 @@ impl Hosts<'_> {
     /// [moved](Self::move_host) next.
     pub(super) fn set_host_aside(&mut self, node: NodeId, machine: NodeId, placement: Placement) {
         self.copy_settings(node, machine);
-        let (disk, address) = (self.wipe(node), self.wires.addresses.of(node));
+        let disk = self.wipe(node);
+        let address = self.wires.addresses.of(node);
         self.swap_disk(machine, disk);
         self.wires.addresses.set(machine, address);
         self.host_mut(machine).placement = placement;

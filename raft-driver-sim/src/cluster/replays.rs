@@ -68,7 +68,8 @@ fn first_wrong_state(
     let index = Random::new(hosts.seed ^ hosts.turns, Stream::Script).between(first, last);
     let mut replay = history.replay(open(), Some(LogIndex(index)))?;
     for _ in 0..STEPS {
-        let (replica, applied) = (replay.replica(), replay.replica().applied());
+        let replica = replay.replica();
+        let applied = replay.replica().applied();
         if hosts.agreement.is_committed(applied)
             && hosts.safety.contradicts(applied.index, digest(replica))
         {
@@ -91,13 +92,11 @@ mod tests {
 
     #[test]
     fn a_database_is_replayed_only_with_its_own_log_and_its_member_then_refuses_it() {
-        let (node, other, kind) = (
-            NodeId(0),
-            NodeId(1),
-            Kind::Database {
-                has_size_hint: true,
-            },
-        );
+        let node = NodeId(0);
+        let other = NodeId(1);
+        let kind = Kind::Database {
+            has_size_hint: true,
+        };
         let mut cluster = AnyLedger::cluster(&Setup::default(), 1, |_| kind, None).unwrap();
         cluster
             .call(node, &Write::pad(0), Duration::from_secs(20))

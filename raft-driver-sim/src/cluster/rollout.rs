@@ -18,7 +18,8 @@ impl Hosts<'_> {
     pub(super) fn settings_of_start(&self, node: NodeId) -> Settings {
         let mut settings = self.host(node).settings.clone();
         if self.setup.has_unequal_settings {
-            let (index, starts) = (node.0 as usize, self.counts(node).starts);
+            let index = node.0 as usize;
+            let starts = self.counts(node).starts;
             let mut random = Random::new(!self.seed, Stream::Node { index, starts });
             vary(&mut settings, &self.setup.options, &mut || {
                 random.below(3) == 0

@@ -68,7 +68,8 @@ impl Safety {
     }
 
     pub(super) fn started(&self, node: NodeId, disk: u64, state: &State) -> Result<(), String> {
-        let (term, last) = (state.current_term(), state.last_log().index);
+        let term = state.current_term();
+        let last = state.last_log().index;
         if let Some((told, _)) = self
             .votes
             .get(&disk)

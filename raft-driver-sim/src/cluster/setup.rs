@@ -176,7 +176,8 @@ impl Setup {
     ///
     /// If the options are invalid.
     pub fn header(&self, seed: u64) -> Header {
-        let (nodes, options) = (self.nodes(), self.options);
+        let nodes = self.nodes();
+        let options = self.options;
         header_of(
             &crate::Settings {
                 nodes,

@@ -55,7 +55,8 @@ impl Wires {
 
 impl Hosts<'_> {
     pub(super) fn transmit(&mut self, from: NodeId, to: NodeId, packet: Packet) {
-        let (a, b) = (from.0 as usize, to.0 as usize);
+        let a = from.0 as usize;
+        let b = to.0 as usize;
         let is_stream = packet.channel() != Channel::Datagram;
         let limit = self
             .host(from)

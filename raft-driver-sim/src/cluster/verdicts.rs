@@ -63,7 +63,8 @@ impl<S: Storage> Cluster<'_, S> {
             .member(machine)
             .filter(|_| self.host(machine).runs())?
             .member();
-        let (view, stats) = (member.view(), member.stats());
+        let view = member.view();
+        let stats = member.stats();
         let is_heard = |id| self.is_heard(self.wires.names.machine(machine, id), machine);
         let witness = member.settings().config.witness();
         Some(Report {

@@ -105,7 +105,8 @@ impl Hosts<'_> {
         if self.versions.installed.is_empty() || !self.host(machine).placement.may_count() {
             return;
         }
-        let (id, cluster) = (member.settings().config.id(), member.identity());
+        let id = member.settings().config.id();
+        let cluster = member.identity();
         let is_unlimited = |other: NodeId| {
             let host = self.host(other);
             host.view.is_some()
@@ -141,7 +142,8 @@ mod tests {
 
     #[test]
     fn only_a_limit_from_before_the_activation_in_its_cluster_counts() {
-        let (mut versions, node) = (Versions::default(), NodeId(5));
+        let mut versions = Versions::default();
+        let node = NodeId(5);
         assert_eq!(versions.activate(Some(1)), None);
         versions.limits.insert(node, Some(1));
         // A member that has set its files aside has no cluster id, but still has its state.

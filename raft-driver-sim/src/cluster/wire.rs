@@ -111,7 +111,8 @@ impl Endpoints {
         let Some(end) = &mut self.ends[node] else {
             return;
         };
-        let (now, mut sent) = (clock(wires), Vec::new());
+        let now = clock(wires);
+        let mut sent = Vec::new();
         let mut socket = Socket {
             now: wires.now,
             buffer: end.send_buffer.as_mut(),
@@ -209,7 +210,8 @@ impl Endpoints {
         if let Some(event) = self.next_tcp_event(clock(wires), node) {
             return Some(event);
         }
-        let (now, end) = (clock(wires), self.ends[node].as_mut()?);
+        let now = clock(wires);
+        let end = self.ends[node].as_mut()?;
         while let Some((source, bytes)) = end.socket.pop_front() {
             end.timer = None;
             if let Some(event) = end.endpoint.receive(now, &bytes, source) {
@@ -318,7 +320,8 @@ impl Transport for Endpoints {
             match self.next_event(wires, node, member)? {
                 Event::Input(input) => return Some(input),
                 Event::Resolve(lookup) => {
-                    let (machine, end) = (NodeId(node as u64), self.ends[node].as_mut()?);
+                    let machine = NodeId(node as u64);
+                    let end = self.ends[node].as_mut()?;
                     let found = wires.addresses.resolve(machine, &lookup.host, wires.now);
                     let result = Ok(found.into_iter().collect());
                     end.endpoint.resolved(clock(wires), lookup, result);

@@ -120,7 +120,8 @@ impl Guards<'_> {
     }
 
     fn change_members(&self, entry: Log, members: Members) -> Verdict {
-        let (logs, node) = (&self.spec.logs, self.node);
+        let logs = &self.spec.logs;
+        let node = self.node;
         let latest = logs.config(node.log);
         self.is_leader()?;
         guard("extends_log", entry.index.0 == node.log.index.0 + 1)?;
@@ -133,7 +134,8 @@ impl Guards<'_> {
     }
 
     fn send_entries(&self, term: Term, entry: Log, base: Log) -> Verdict {
-        let (logs, durable) = (&self.spec.logs, self.node.durable);
+        let logs = &self.spec.logs;
+        let durable = self.node.durable;
         guard("has_won_term", logs.winner(term) == Some(self.id))?;
         let latest = logs.branches[&term].latest_log;
         let are_from_term = self.prefix(entry, latest) && self.prefix(base, latest);
@@ -166,7 +168,8 @@ impl Guards<'_> {
     }
 
     fn send_ack(&self, term: Term, through: LogIndex) -> Verdict {
-        let (logs, node) = (&self.spec.logs, self.node);
+        let logs = &self.spec.logs;
+        let node = self.node;
         let is_queued = logs.winner(term).is_some() && through <= node.acks(term).queued;
         guard("ack_is_queued", is_queued)?;
         let shared = logs.common(node.log, logs.branches[&term].latest_log);

@@ -185,7 +185,8 @@ impl Conformance {
     }
 
     fn sent(&mut self, id: NodeId, to: NodeId, message: &Message) -> Checked {
-        let (node, term) = (self.spec.node(id), message.term());
+        let node = self.spec.node(id);
+        let term = message.term();
         match message {
             Message::RequestVote(request) => {
                 let log = node.requests.get(&term);
@@ -217,8 +218,10 @@ impl Conformance {
     }
 
     fn sent_entries(&mut self, id: NodeId, request: &AppendEntries) -> Checked {
-        let (term, commit) = (request.term, request.leader_commit);
-        let (previous, entry) = (request.prev_log, end_of_message(request));
+        let term = request.term;
+        let commit = request.leader_commit;
+        let previous = request.prev_log;
+        let entry = end_of_message(request);
         self.acts_as_leader(id, term)?;
         let latest = self.spec.logs.branches[&term].latest_log;
         let base = self.spec.logs.at(latest, commit);
@@ -238,7 +241,8 @@ impl Conformance {
 
     /// A leader without a lease accepts a read in this state. Each read has a new number above zero.
     pub(crate) fn read_began(&mut self, id: NodeId, read: u64, state: &State) -> Checked {
-        let (term, round) = (state.current_term(), Round(state.round().0 + 1));
+        let term = state.current_term();
+        let round = Round(state.round().0 + 1);
         self.driver(id).reads.push((read, term, round));
         self.take(id, Action::BeginRead { read })
     }

@@ -61,7 +61,8 @@ impl Members {
 
     pub(super) fn after(self, change: Change) -> Members {
         let NodeSet(node) = [change.id()].into_iter().collect();
-        let (voters, learners) = (self.voters.0, self.learners.0);
+        let voters = self.voters.0;
+        let learners = self.learners.0;
         let (voters, learners) = match change {
             Change::AddLearner(_) => (voters, learners | node),
             Change::Promote(_) => (voters | node, learners & !node),
@@ -146,7 +147,8 @@ impl Logs {
     pub(super) fn common(&self, mut one: Log, mut other: Log) -> Log {
         while one.term != other.term {
             let earlier = self.ends_of_terms(one.max(other)).nth(1);
-            (one, other) = (one.min(other), earlier.unwrap_or(EMPTY));
+            one = one.min(other);
+            other = earlier.unwrap_or(EMPTY);
         }
         one.min(other)
     }

@@ -36,7 +36,9 @@ impl Conformance {
     pub(crate) fn start_sample(&mut self, random: Random) {
         let voters = self.spec.logs.config(EMPTY).members.voters;
         // These actions are rare, so their variants do not wait for the first real one.
-        let (entry, own, quorum) = (EMPTY, EMPTY, voters);
+        let entry = EMPTY;
+        let own = EMPTY;
+        let quorum = voters;
         let rare = [
             Action::LearnCommit { entry, own },
             Action::ConfirmRead { read: 0, quorum },
@@ -144,8 +146,15 @@ impl Sample {
                     own,
                 },
                 Some(rival),
-            ) => (*previous, *entry, *own) = (rival, rival, mine),
-            (Action::LearnCommit { entry, own }, Some(rival)) => (*entry, *own) = (rival, mine),
+            ) => {
+                *previous = rival;
+                *entry = rival;
+                *own = mine;
+            }
+            (Action::LearnCommit { entry, own }, Some(rival)) => {
+                *entry = rival;
+                *own = mine;
+            }
             _ => {}
         }
     }

@@ -113,7 +113,8 @@ impl Spec {
 
     /// Executes an action whose guards hold.
     pub(super) fn execute(&mut self, id: NodeId, action: &Action) {
-        let (node, logs) = (&mut self.nodes[id.0 as usize], &mut self.logs);
+        let node = &mut self.nodes[id.0 as usize];
+        let logs = &mut self.logs;
         match *action {
             Action::RaiseTerm { term } => node.enter_term(term),
             Action::StepDown => node.role = Role::Follower,
@@ -158,7 +159,8 @@ impl Spec {
             Action::InstallSnapshot { entry } => {
                 node.replace_log(logs, entry);
                 node.commit_to(entry);
-                (node.snapshot, node.verified) = (entry, EMPTY);
+                node.snapshot = entry;
+                node.verified = EMPTY;
             }
             Action::Compact { entry } => node.snapshot = entry,
             Action::Sync { entry } => node.durable = entry,

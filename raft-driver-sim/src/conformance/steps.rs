@@ -99,7 +99,8 @@ impl Conformance {
 
     fn map_election(&mut self, step: Step<'_>) -> Checked {
         let id = step.id;
-        let (term, vote) = (step.state.current_term(), step.state.voted_for());
+        let term = step.state.current_term();
+        let vote = step.state.voted_for();
         let campaigns = vote == Some(id) && term > self.spec.node(id).term;
         let learned = Term(term.0 - u64::from(campaigns));
         if learned != self.spec.node(id).term {
@@ -126,7 +127,8 @@ impl Conformance {
     }
 
     fn map_new_entries(&mut self, step: Step<'_>, append: &Append) -> Checked {
-        let (id, entry) = (step.id, end_of_write(append));
+        let id = step.id;
+        let entry = end_of_write(append);
         // An engine adds a proposal to the write of the previous one, if the driver has not taken that yet.
         if !self.driver(id).extend_write(append.after, entry) {
             let end = self.spec.node(id).log.index;
@@ -141,9 +143,12 @@ impl Conformance {
     }
 
     fn map_received_entries(&mut self, step: Step<'_>, request: &AppendEntries) -> Checked {
-        let (id, node) = (step.id, self.spec.node(step.id));
-        let (before, known) = (node.log, node.verified.index.max(node.commit.index));
-        let (previous, entry) = (request.prev_log, end_of_message(request));
+        let id = step.id;
+        let node = self.spec.node(step.id);
+        let before = node.log;
+        let known = node.verified.index.max(node.commit.index);
+        let previous = request.prev_log;
+        let entry = end_of_message(request);
         let verified = step.state.log().map_or(known, |log| log.verified());
         let append = step.appends().next();
         if append.is_none() && !(known < entry.index && entry.index <= verified) {
@@ -233,7 +238,8 @@ impl Conformance {
     }
 
     fn compare(&self, step: Step<'_>) -> Checked {
-        let (state, node) = (step.state, self.spec.node(step.id));
+        let state = step.state;
+        let node = self.spec.node(step.id);
         let vote = node.votes.get(&node.term).copied();
         equal("the term", state.current_term(), node.term)?;
         equal("the vote", state.voted_for(), vote)?;
@@ -247,7 +253,8 @@ impl Conformance {
         let verified = node.verified.index.max(node.commit.index);
         equal("the verified index", log.verified(), verified)?;
         equal("the last compacted entry", log.base(), node.snapshot)?;
-        let (members, config) = (state.membership(), self.spec.logs.config(node.log));
+        let members = state.membership();
+        let config = self.spec.logs.config(node.log);
         equal("the latest change", members.entry(), config.entry)?;
         equal("the membership", Members::of(members), config.members)
     }
@@ -255,7 +262,8 @@ impl Conformance {
     /// Checks that each vote and acknowledgement that the node has recorded was sent. Otherwise only the later step that reaches a majority
     /// would fail.
     fn compare_evidence(&self, step: Step<'_>) -> Checked {
-        let (members, term) = (step.state.membership(), step.state.current_term());
+        let members = step.state.membership();
+        let term = step.state.current_term();
         let sender = match step.event {
             Some(Event::Receive { from, .. }) => Some(*from),
             Some(Event::ChangeMembers { change, .. }) => Some(change.id()),
@@ -292,7 +300,8 @@ impl Conformance {
 
     /// Compares the entries on both sides of each change of the term, and so all entries that are not compacted.
     fn compare_terms(&self, step: Step<'_>) -> Checked {
-        let (logs, node) = (&self.spec.logs, self.spec.node(step.id));
+        let logs = &self.spec.logs;
+        let node = self.spec.node(step.id);
         let ends = logs.ends_of_terms(node.log).map(|position| position.index);
         for end in ends.take_while(|end| *end >= node.snapshot.index) {
             for index in [end, LogIndex(end.0 + 1)] {

@@ -211,7 +211,8 @@ impl History {
             .zip(&self.longest)
             .position(|(new, old)| new != old)
         {
-            let (new, old) = (list[place], self.longest[place]);
+            let new = list[place];
+            let old = self.longest[place];
             return Err(format!(
                 "reads {new} at index {place} of the list, where an earlier read had {old}"
             ));

@@ -62,7 +62,8 @@ pub(super) fn repeat_search(tables: &mut Tables) -> Result<Option<Trace>, Explor
     let bounds = tables.bounds;
     let mut seen = HashSet::from([tables.initial]);
     let mut states = VecDeque::from([(tables.initial, Run::new(bounds)?, Vec::<Step>::new())]);
-    let (mut repeated, mut is_deep) = (0, false);
+    let mut repeated = 0;
+    let mut is_deep = false;
     while repeated < MAX_REPEATED_TRANSITIONS {
         is_deep = !is_deep;
         let next = if is_deep {
@@ -84,7 +85,8 @@ pub(super) fn repeat_search(tables: &mut Tables) -> Result<Option<Trace>, Explor
             transitions.clear();
         }
         for (taken, next) in transitions {
-            let (mut run, step) = (run.clone(), taken.step(tables));
+            let mut run = run.clone();
+            let step = taken.step(tables);
             let steps = [&steps[..], &[step]].concat();
             repeated += 1;
             match run.take(&step) {

@@ -75,7 +75,8 @@ impl Local {
     }
 
     pub(super) fn key(&self) -> Key {
-        let (log, commits) = (self.log.as_ref(), self.commits.clone().unwrap_or_default());
+        let log = self.log.as_ref();
+        let commits = self.commits.clone().unwrap_or_default();
         Key::new(&self.raft, &self.promises, self.lease, log, commits)
     }
 

@@ -333,7 +333,8 @@ impl Execution<'_> {
             let others = others.filter(|to| is_published_to(state, *to, &message));
             let sent = others.map(|to| (to, Message::AppendEntries(message)));
             self.sent.extend(sent);
-            let (to, message) = (self.disk.me, Message::AppendEntries(message));
+            let to = self.disk.me;
+            let message = Message::AppendEntries(message);
             self.disk
                 .record(|| Record::Executed(Action::Send { to, message }));
         }

@@ -131,7 +131,8 @@ impl<'a, S: Storage + Clone + 'a> Check<'a, S> {
     ///
     /// The first [`CheckFailure`].
     pub fn run_every_fault(&self) -> Result<Coverage, CheckFailure> {
-        let (tape, initial) = (Tape::default(), (self.open)(&mut ()));
+        let tape = Tape::default();
+        let initial = (self.open)(&mut ());
         let coverage = core::cell::RefCell::new(Coverage::default());
         for search in Search::for_applications() {
             search.run_judged(
@@ -154,8 +155,10 @@ impl<'a, D: Database + 'a, P: Default + 'a> Check<'a, OnDisk<D>, P> {
         open: impl Fn(&mut P) -> D + 'a,
         command: impl Fn(&mut Random, &D) -> D::Command + 'a,
     ) -> Self {
-        let (open, command) = (Rc::new(open), Rc::new(command));
-        let (also_open, also_command) = (Rc::clone(&open), Rc::clone(&command));
+        let open = Rc::new(open);
+        let command = Rc::new(command);
+        let also_open = Rc::clone(&open);
+        let also_command = Rc::clone(&command);
         Check {
             database_runs: Some(Box::new(move |seeds, judge| {
                 database::run(&*also_open, &*also_command, seeds, judge)

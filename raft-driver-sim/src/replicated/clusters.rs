@@ -148,8 +148,10 @@ fn run<D: Default, S: Storage>(
     tape: &Tape<S::Command>,
     observer: Option<&mut dyn Observer>,
 ) -> (Result<(), String>, Time) {
-    let (comparison, open) = (plan.comparison, plan.open);
-    let (mut disks, mut seen) = (BTreeMap::<NodeId, D>::new(), BTreeSet::new());
+    let comparison = plan.comparison;
+    let open = plan.open;
+    let mut disks = BTreeMap::<NodeId, D>::new();
+    let mut seen = BTreeSet::new();
     let start = |node| Recorded::new(open(disks.entry(node).or_default()), tape);
     let mut cluster = Cluster::new(
         &setup(seed),
@@ -159,7 +161,8 @@ fn run<D: Default, S: Storage>(
     )
     .expect("a valid setup");
     cluster.compare_by(|replica| {
-        let (index, digest) = (replica.applied().index, comparison.digest(replica)?);
+        let index = replica.applied().index;
+        let digest = comparison.digest(replica)?;
         if seen.insert(index) {
             comparison
                 .read_back(open(&mut D::default()), &image_of(replica)?, digest)
@@ -176,7 +179,8 @@ fn drive<'a, D, S: Storage>(
     plan: &Plan<'a, D, S>,
     mut random: Random,
 ) -> Result<(), String> {
-    let (mut clients, nodes) = (Clients::default(), cluster.node_ids().count() as u64);
+    let mut clients = Clients::default();
+    let nodes = cluster.node_ids().count() as u64;
     for turn in 0..TURNS + QUIET_TURNS {
         let until = cluster.now() + COMMAND_INTERVAL;
         while let Some(node) = cluster.step(until).map_err(|failure| failure.explanation)? {

@@ -195,7 +195,8 @@ mod tests {
     #[test]
     fn a_tagged_variant_with_a_flattened_field_counts_whichever_comes_first() {
         let paint = Paint { color: Color::Red };
-        let (fill, erase) = (Tagged::Fill { paint }, Tagged::Erase);
+        let fill = Tagged::Fill { paint };
+        let erase = Tagged::Erase;
         assert_eq!(variants(&[fill, erase]), "Erase 1, Fill 1");
         assert_eq!(variants(&[erase, fill]), "Erase 1, Fill 1");
     }

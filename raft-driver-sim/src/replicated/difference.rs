@@ -77,7 +77,8 @@ impl Difference {
 
     /// `old` is the old version's state after the same entry.
     pub(super) fn between(mut pair: [&Shape; 2], mut old: Option<&Shape>) -> Difference {
-        let (mut path, mut is_new_field) = (String::new(), false);
+        let mut path = String::new();
+        let mut is_new_field = false;
         loop {
             let names = pair.into_iter().flat_map(parts).map(|(name, _)| name);
             let mut both = names.map(|name| (pair.map(|shape| part(shape, &name)), name));

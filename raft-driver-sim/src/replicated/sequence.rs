@@ -172,7 +172,9 @@ impl<'a, S: Storage, P: Default> Pair<'a, S, P> {
     /// repeated, so that storing them does not count as a change.
     fn fire_alarms(&mut self, mut at: At) -> Result<(), Finding> {
         let mut random = Random::new(at.seed, Stream::Script);
-        let (state, mut previous, mut repeats) = (&mut self.states[0], None, 0);
+        let state = &mut self.states[0];
+        let mut previous = None;
+        let mut repeats = 0;
         for _ in 0..MAX_FINAL_ALARMS {
             let alarm = attempt(|| Ok(state.alarm())).map_err(stop("set its alarm"))?;
             let alarm =
@@ -196,7 +198,8 @@ impl<'a, S: Storage, P: Default> Pair<'a, S, P> {
                 });
             }
             if at.time < due + ALARM_DELAY {
-                (at.index, at.time) = (LogIndex(at.index.0 + 1), due + ALARM_DELAY);
+                at.index = LogIndex(at.index.0 + 1);
+                at.time = due + ALARM_DELAY;
             }
             at.seed = random.below(u64::MAX);
             apply(state, &command, &at).map_err(stop("apply the command of its alarm"))?;
@@ -265,7 +268,9 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
         coverage: &mut Coverage,
     ) -> Result<(), Failed<S::Command>> {
         let mut pair = Pair::open(self, None).map_err(|finding| (Vec::new(), finding))?;
-        let (mut steps, mut delayed, mut clock) = (Vec::new(), Vec::new(), Clock::default());
+        let mut steps = Vec::new();
+        let mut delayed = Vec::new();
+        let mut clock = Clock::default();
         let mut at = At::new(1, clock.now);
         for _ in 0..length {
             let state = &pair.states[0];
@@ -296,9 +301,11 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
 
     /// Removes ever smaller runs of steps, as long as the rest fails in the same way.
     fn shrink(&self, image: Option<&[u8]>, mut best: Failed<S::Command>) -> Failed<S::Command> {
-        let (mut size, mut spent) = (best.0.len().div_ceil(2), 0);
+        let mut size = best.0.len().div_ceil(2);
+        let mut spent = 0;
         while size > 0 {
-            let (before, mut end) = (best.0.len(), best.0.len().saturating_sub(1));
+            let before = best.0.len();
+            let mut end = best.0.len().saturating_sub(1);
             while end > 0 && spent < SHRINK_BUDGET {
                 let start = end.saturating_sub(size);
                 let rest = [&best.0[..start], &best.0[end..]].concat();
@@ -316,7 +323,8 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
 
     /// If ids are consecutive, no command that has taken one can be removed. So this also looks for sequences that fail sooner.
     fn shortest(&self, failed: Failed<S::Command>) -> Failed<S::Command> {
-        let (mut best, mut spent) = (self.shrink(None, failed), 0);
+        let mut best = self.shrink(None, failed);
+        let mut spent = 0;
         let mut random = Random::new(0, Stream::Script);
         while best.0.len() > SHORT && spent < SHRINK_BUDGET {
             spent += best.0.len();
@@ -377,7 +385,8 @@ impl<S: Storage, P: Default> Judge<S::Command> for (&Check<'_, S, P>, Coverage) 
     }
 
     fn sequences(&mut self, seed: u64) -> Result<(), String> {
-        let ((check, coverage), mut random) = (self, Random::new(seed, Stream::Script));
+        let (check, coverage) = self;
+        let mut random = Random::new(seed, Stream::Script);
         LENGTHS
             .into_iter()
             .try_for_each(|length| check.generate(length, &mut random, coverage))

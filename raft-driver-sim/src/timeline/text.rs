@@ -246,7 +246,8 @@ pub(super) fn event(event: &Event) -> String {
 
 /// For a trace that has no event for a raised term or a learned commit.
 pub(super) fn learned(after: &State) -> String {
-    let (term, commit) = (after.current_term(), after.commit());
+    let term = after.current_term();
+    let commit = after.commit();
     format!("is told of a term or a commit, and is then in term {term} with commit index {commit}")
 }
 

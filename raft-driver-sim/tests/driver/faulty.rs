@@ -79,7 +79,8 @@ fn load(disk: &SimDir) -> Result<Vec<Record>, Error> {
     let file = disk.open("log")?;
     let mut bytes = vec![0; file.length()? as usize];
     file.read_at(0, &mut bytes)?;
-    let (mut rest, mut records) = (&bytes[..], Vec::new());
+    let mut rest = &bytes[..];
+    let mut records = Vec::new();
     while let Some((length, tail)) = rest.split_first_chunk()
         && let Some((sum, tail)) = tail.split_first_chunk()
         && let Some((body, tail)) = tail.split_at_checked(u64::from_le_bytes(*length) as usize)

@@ -116,10 +116,8 @@ impl Clocked {
 fn a_transfer_loses_at_most_half_a_second_even_if_heartbeats_are_rare_in_ci() {
     for heartbeat in [T / 5, 3 * SECOND] {
         let mut setup = Setup::default();
-        (
-            setup.options.heartbeat_interval,
-            setup.options.election_timeout,
-        ) = (heartbeat, 5 * heartbeat);
+        setup.options.heartbeat_interval = heartbeat;
+        setup.options.election_timeout = 5 * heartbeat;
         let mut clocked = Clocked::new(&setup, None);
         for idle in [10_000, 11_300, 14_900].map(Duration::from_millis) {
             clocked.run(idle);
@@ -242,11 +240,13 @@ fn a_leader_without_a_commit_does_not_spread_its_time() {
 #[ignore = "slow: .ci/run runs it"]
 fn a_restart_of_all_nodes_delays_an_alarm_by_little_in_ci() {
     for (alarm, idle) in [(10, 6), (200, 37), (3_600, 170), (2_600_000, 175)] {
-        let (alarm, idle) = (alarm * SECOND, idle * SECOND);
+        let alarm = alarm * SECOND;
+        let idle = idle * SECOND;
         let mut clocked = Clocked::new(&Setup::default(), Some(alarm));
         clocked.run(idle);
         VOTERS.into_iter().for_each(|node| clocked.restart(node));
-        let (lost, limit) = (clocked.lost_beside_the_outage(), (alarm - idle) / 16);
+        let lost = clocked.lost_beside_the_outage();
+        let limit = (alarm - idle) / 16;
         assert!(
             lost <= limit.clamp(SECOND / 2, 2 * MINUTE),
             "{lost:?} of {alarm:?}"

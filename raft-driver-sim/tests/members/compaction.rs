@@ -35,10 +35,8 @@ fn the_files_are_deleted_before_the_reply_and_nothing_is_lost() {
     }
     cluster.run_for(14 * T).unwrap();
     for node in VOTERS {
-        let (applied, before) = (
-            log_status(&cluster, node).applied,
-            cluster.disk(node).used(),
-        );
+        let applied = log_status(&cluster, node).applied;
+        let before = cluster.disk(node).used();
         assert_eq!(compact(&mut cluster, node), Ok(applied));
         assert!(cluster.disk(node).used() < before - 1_500_000);
         assert_eq!(compact(&mut cluster, node), Ok(applied));
@@ -53,7 +51,8 @@ fn the_files_are_deleted_before_the_reply_and_nothing_is_lost() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_failed_snapshot_is_reported_and_a_later_request_succeeds_in_ci() {
-    let (mut cluster, node) = (bootstrap(&Setup::default()), VOTERS[0]);
+    let mut cluster = bootstrap(&Setup::default());
+    let node = VOTERS[0];
     // The state is larger than the files that a member deletes when its disk is full.
     for key in 0..2 {
         let result = cluster.call(node, &Write::put(key, 3_000_000), TIMEOUT);
@@ -71,14 +70,16 @@ fn a_failed_snapshot_is_reported_and_a_later_request_succeeds_in_ci() {
 
 #[test]
 fn a_node_without_a_state_refuses() {
-    let (mut cluster, spare) = (bootstrap(&Setup::default()), NodeId(3));
+    let mut cluster = bootstrap(&Setup::default());
+    let spare = NodeId(3);
     cluster.start(spare);
     assert_eq!(compact(&mut cluster, spare), Err(CompactError::NoState));
 }
 
 #[test]
 fn the_waiting_requests_are_limited_and_end_with_the_member() {
-    let (mut cluster, node) = (bootstrap(&Setup::default()), VOTERS[0]);
+    let mut cluster = bootstrap(&Setup::default());
+    let node = VOTERS[0];
     write(&mut cluster, node);
     cluster.set_stalled(node, Lane::Image, true);
     let tokens = [(); 64].map(|()| cluster.admin(node, Admin::Compact));

@@ -86,7 +86,9 @@ type Hosts = Cluster<'static, Database>;
 /// Three voters with `--auto` and a spare machine, and their databases.
 fn cluster(seed: u64) -> (Hosts, [File; 4]) {
     let mut setup = Setup::default();
-    (setup.spares, setup.heals, setup.limits.log) = (1, true, 2_000);
+    setup.spares = 1;
+    setup.heals = true;
+    setup.limits.log = 2_000;
     let files: [File; 4] = Default::default();
     let own = files.clone();
     let open = move |node: NodeId| Database::open(&own[node.0 as usize]);
@@ -250,11 +252,14 @@ fn a_node_that_heals_overwrites_its_former_files_even_if_it_crashes_before_the_l
 fn a_backup_is_refused_beside_the_database_of_an_earlier_cluster() {
     let (mut hosts, files) = cluster(1);
     insert(&mut hosts, 7, 3);
-    let (backup, before) = (backup(&mut hosts).unwrap(), files[0].borrow().clone());
+    let backup = backup(&mut hosts).unwrap();
+    let before = files[0].borrow().clone();
     let random = || Random::new(1, Stream::Script);
-    let (settings, dir) = (hosts.settings_mut(A).clone(), SimDir::new(random()));
+    let settings = hosts.settings_mut(A).clone();
+    let dir = SimDir::new(random());
     let backup = Some((&mut &backup[..] as &mut dyn io::Read, Duration::ZERO));
-    let (state, random) = (Database::open(&files[0]), Box::new(random()));
+    let state = Database::open(&files[0]);
+    let random = Box::new(random());
     let opened = open_with_backup(
         settings,
         Arc::new(dir),
@@ -285,7 +290,8 @@ fn a_recovery_keeps_the_database_but_refuses_one_that_is_ahead_of_the_log() {
     hosts
         .node_ids()
         .for_each(|node| hosts.crash(node, Crash::Kill));
-    let (disk, random) = (hosts.disk(C).clone(), Random::new(1, Stream::Script));
+    let disk = hosts.disk(C).clone();
+    let random = Random::new(1, Stream::Script);
     assert!(recover(Arc::new(disk), Box::new(random), Duration::ZERO, |_| true).unwrap());
     hosts.expect_error(C, "old copy");
     hosts.settings_mut(C).start = Start::Restart;

@@ -114,7 +114,8 @@ fn the_entry_of_a_cut_off_leader_is_unconfirmed_and_its_log_is_not_the_highest()
 
 #[test]
 fn a_later_session_shows_that_a_member_has_got_past_an_entry() {
-    let (mut cluster, node) = (bootstrap(&Setup::default()), VOTERS[0]);
+    let mut cluster = bootstrap(&Setup::default());
+    let node = VOTERS[0];
     cluster.crash(node, Crash::Kill);
     cluster.start(node);
     write(&mut cluster, node);
@@ -131,7 +132,8 @@ fn a_later_session_shows_that_a_member_has_got_past_an_entry() {
 
 #[test]
 fn an_entry_out_of_reach_is_reported_with_the_range() {
-    let (mut cluster, node) = (bootstrap(&Setup::default()), VOTERS[0]);
+    let mut cluster = bootstrap(&Setup::default());
+    let node = VOTERS[0];
     let snapshot = compact(&mut cluster, node);
     write(&mut cluster, node);
     let history = stop(&mut cluster, node);
@@ -156,7 +158,8 @@ fn an_entry_out_of_reach_is_reported_with_the_range() {
 
 #[test]
 fn a_damaged_log_gives_only_the_snapshot_and_never_seems_complete() {
-    let (mut cluster, node) = (bootstrap(&Setup::default()), VOTERS[0]);
+    let mut cluster = bootstrap(&Setup::default());
+    let node = VOTERS[0];
     let next = LogIndex(compact(&mut cluster, node) + 1);
     cluster
         .call(node, &Write::pad(2_000), 8 * T)

@@ -93,7 +93,8 @@ fn the_log_does_not_fill_disks_that_hold_the_state_in_ci() -> Result {
 fn followers_accept_what_a_leader_with_an_equal_disk_of_the_documented_size_has_accepted_in_ci()
 -> Result {
     const RESERVE: u64 = 64_000;
-    let (keys, value) = (25, RESERVE / 16);
+    let keys = 25;
+    let value = RESERVE / 16;
     let mut setup = setup();
     setup.limits.log = RESERVE;
     setup.jobs = SECOND / 500..=SECOND / 100;
@@ -134,7 +135,8 @@ fn members_with_full_disks_restart_serve_reads_and_take_a_deletion() -> Result {
 fn a_write_that_fits_on_no_disk_ends_and_holds_up_no_other_in_ci() -> Result {
     for offset in 0..2 {
         let (mut cluster, leader) = with_small_disks(3)?;
-        let (node, oversized) = (NodeId((leader.0 + offset) % 3), Write::pad(DISK as usize));
+        let node = NodeId((leader.0 + offset) % 3);
+        let oversized = Write::pad(DISK as usize);
         let first = cluster.propose(node, &oversized)?;
         let second = cluster.propose(node, &Write::put(0, VALUE))?;
         cluster.run_for(WITHIN)?;
@@ -216,7 +218,8 @@ fn a_leader_whose_disk_hangs_while_it_frees_space_is_replaced() -> Result {
 #[test]
 fn a_leader_whose_disk_hangs_in_a_read_is_replaced_although_its_queues_are_full() -> Result {
     let mut setup = setup();
-    (setup.limits.uncommitted, setup.limits.backlog) = (VALUE, VALUE);
+    setup.limits.uncommitted = VALUE;
+    setup.limits.backlog = VALUE;
     let mut cluster = Ledger::cluster(&setup, 1)?;
     for node in cluster.node_ids() {
         cluster.crash(node, Crash::Kill);
@@ -476,10 +479,8 @@ fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_ne
         assert!(cluster.disk(small).used() <= SEGMENT);
         cluster.crash(leader, Crash::Kill);
         cluster.crash(small, crash);
-        let (disk, random) = (
-            Arc::new(cluster.disk(small).clone()),
-            Box::new(Random::new(1, Stream::Script)),
-        );
+        let disk = Arc::new(cluster.disk(small).clone());
+        let random = Box::new(Random::new(1, Stream::Script));
         let refusal = recover(disk, random, SECOND, |_| true).unwrap_err();
         assert!(refusal.to_string().contains("choose another survivor"));
         cluster.start(small);
@@ -891,7 +892,9 @@ fn a_download_that_pauses_continues_or_is_resumed_in_ci() -> Result {
 }
 
 fn pause_a_download_twice(mut setup: Setup) -> Result {
-    (setup.limits.log, setup.limits.packet, setup.window) = (SEGMENT, VALUE, 2 * VALUE);
+    setup.limits.log = SEGMENT;
+    setup.limits.packet = VALUE;
+    setup.window = 2 * VALUE;
     let timeout = setup.options.election_timeout;
     let mut cluster = Ledger::cluster(&setup, 1)?;
     let leader = cluster.elect(WITHIN)?;

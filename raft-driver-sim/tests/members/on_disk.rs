@@ -139,7 +139,8 @@ impl Database for List {
         if let Some(kind) = self.place.0.borrow().commit_error {
             return Err(io::Error::new(kind, "the commit has failed"));
         }
-        let (rows, mut progress) = (self.rows.clone(), self.place.get().progress);
+        let rows = self.rows.clone();
+        let mut progress = self.place.get().progress;
         for (key, record) in changes.clone() {
             match record {
                 Some(record) => progress.insert(key, record),
@@ -202,7 +203,8 @@ impl Database for List {
             self.rows.clear();
         }
         self.rows.extend(imported);
-        let (rows, progress) = (self.rows.clone(), progress.clone());
+        let rows = self.rows.clone();
+        let progress = progress.clone();
         self.place.set(Tables { rows, progress });
         Ok(())
     }
@@ -232,7 +234,9 @@ impl Database for List {
 
 fn setup() -> Setup {
     let mut setup = Setup::default();
-    (setup.spares, setup.heals, setup.limits.log) = (0, true, 4_000);
+    setup.spares = 0;
+    setup.heals = true;
+    setup.limits.log = 4_000;
     setup
 }
 
@@ -366,10 +370,8 @@ impl Test {
         VOTERS
             .into_iter()
             .for_each(|voter| self.hosts.crash(voter, Crash::Kill));
-        let (disk, random) = (
-            self.hosts.disk(node).clone(),
-            Random::new(1, Stream::Script),
-        );
+        let disk = self.hosts.disk(node).clone();
+        let random = Random::new(1, Stream::Script);
         assert!(recover(Arc::new(disk), Box::new(random), Duration::ZERO, |_| true).unwrap());
         self.hosts.expect_error(node, "old copy");
         self.hosts.settings_mut(node).start = Start::Restart;
@@ -465,10 +467,8 @@ fn a_follower_imports_one_export_which_survives_a_power_cut_and_is_then_deleted(
 #[test]
 fn a_deleted_or_outdated_database_is_fetched_with_its_initial_rows() {
     let mut test = Test::with_rows(3);
-    let (disk, old) = (
-        test.hosts.member(C).unwrap().member().disk(),
-        test.place(C).get(),
-    );
+    let disk = test.hosts.member(C).unwrap().member().disk();
+    let old = test.place(C).get();
     // The log is still complete.
     test.restart_with(C, Tables::default());
     assert!(!test.status(C).is_ready(C));
@@ -484,7 +484,8 @@ fn a_deleted_or_outdated_database_is_fetched_with_its_initial_rows() {
 fn a_foreign_database_is_refused_at_a_restart() {
     let mut other = Test::new(2);
     other.insert(A, MANY);
-    let (foreign, mut test) = (other.place(A).get(), Test::with_rows(3));
+    let foreign = other.place(A).get();
+    let mut test = Test::with_rows(3);
     test.hosts.expect_error(C, "disk id");
     test.restart_with(C, foreign.clone());
     assert_eq!(test.hosts.error(C).unwrap().matches("disk id").count(), 2);
@@ -668,14 +669,13 @@ fn a_backup_bootstraps_a_database_that_keeps_it_across_a_restart() {
     let mut backup = Vec::new();
     test.hosts.member_mut(A).unwrap().image().unwrap()(&mut backup).unwrap();
     let random = || Random::new(1, Stream::Script);
-    let (place, dir) = (Place::default(), Arc::new(SimDir::new(random())));
+    let place = Place::default();
+    let dir = Arc::new(SimDir::new(random()));
     for has_backup in [true, false] {
         let mut reader = &backup[..];
         let backup = has_backup.then_some((&mut reader as &mut dyn Read, Duration::ZERO));
-        let (settings, state) = (
-            test.hosts.settings_mut(A).clone(),
-            OnDisk::new(place.open()),
-        );
+        let settings = test.hosts.settings_mut(A).clone();
+        let state = OnDisk::new(place.open());
         let parts = open_with_backup(
             settings,
             dir.clone(),

@@ -18,7 +18,8 @@ const MOMENT: Duration = Duration::from_millis(100);
 /// A cluster that `A` leads, without a program so far.
 fn cluster(voters: usize, witness: Option<NodeId>) -> Nodes {
     let mut setup = Setup::default();
-    (setup.founders, setup.spares) = (voters, 0);
+    setup.founders = voters;
+    setup.spares = 0;
     let mut cluster = bootstrap(&setup);
     for node in cluster.node_ids() {
         cluster.crash(node, Crash::Kill);
@@ -80,7 +81,8 @@ fn stop_in_orders(voters: usize, witness: Option<NodeId>, nth: usize) {
                     .iter()
                     .map(|node| await_exit(&mut cluster, *node))
                     .sum();
-                let ((started, finished), case) = (runs(&cluster), (&order, stop_time, pause));
+                let (started, finished) = runs(&cluster);
+                let case = (&order, stop_time, pause);
                 assert_eq!(started, finished, "{case:?}");
                 assert!(started == 1 || pause > MOMENT, "{case:?}");
                 assert!(time < stop_time + 2 * T, "{case:?}: {time:?}");
@@ -207,7 +209,8 @@ fn lost_handshakes_are_repeated_for_three_election_timeouts_in_ci() {
 
 #[test]
 fn neither_a_library_member_nor_a_cluster_without_a_program_waits() {
-    let (mut plain, mut mixed) = (cluster(2, None), running(2, None, STOP_TIME));
+    let mut plain = cluster(2, None);
+    let mut mixed = running(2, None, STOP_TIME);
     assert!(stop(&mut plain, B) < MOMENT);
     mixed.admin(B, Admin::ShutDown(Work::Ended));
     assert!(await_exit(&mut mixed, B) < MOMENT);

@@ -60,7 +60,8 @@ fn members_vote_read_and_delete_on_disks_that_have_filled_slowly() {
 fn spare_files_take_back_what_a_write_has_borrowed_while_the_disk_is_short() {
     let mut cluster = cluster();
     let (node, _) = leader(&mut cluster);
-    let (disk, whole) = (cluster.disk(node).clone(), RESERVE / 32);
+    let disk = cluster.disk(node).clone();
+    let whole = RESERVE / 32;
     let held = || disk.files("reserve/1")[0].1;
     assert_eq!(held(), whole);
     // The member compacts its log, and loses that space too.

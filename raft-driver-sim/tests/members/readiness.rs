@@ -40,7 +40,8 @@ fn set_sync_time(cluster: &mut Nodes, node: NodeId, time: Duration) {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_member_with_hundreds_of_entries_in_flight_stays_ready_in_ci() {
-    let (mut setup, fast) = (Setup::default(), MILLISECOND / 20);
+    let mut setup = Setup::default();
+    let fast = MILLISECOND / 20;
     setup.jobs = fast..=fast;
     setup.network = Conditions::delay(fast..=fast);
     let (mut cluster, leader) = ready_cluster(&setup);
@@ -209,7 +210,8 @@ fn import(cluster: &mut Nodes, node: NodeId, pending: &mut u32, steps: u32) -> V
 #[test]
 fn a_leader_stays_ready_while_no_voter_keeps_up_and_so_does_its_successor() {
     let (mut cluster, former) = ready_cluster(&Setup::default());
-    let ([successor, importer], pending) = (others(former), &mut 0);
+    let [successor, importer] = others(former);
+    let pending = &mut 0;
     slow_down(&mut cluster, &VOTERS);
     for leader in [former, successor] {
         let ready = import(&mut cluster, importer, pending, 120);
@@ -262,9 +264,11 @@ fn a_leader_stays_ready_inside_a_long_job_until_its_state_machine_hangs() {
 #[test]
 fn a_backlog_that_holds_back_requests_is_not_blamed_on_the_connection() {
     let mut cluster = bootstrap_with(|settings| {
-        (settings.limits.backlog, settings.limits.uncommitted) = (10_000, 40_000)
+        settings.limits.backlog = 10_000;
+        settings.limits.uncommitted = 40_000;
     });
-    let (leader, mut pending) = (leader(&mut cluster).0, [0; 3]);
+    let leader = leader(&mut cluster).0;
+    let mut pending = [0; 3];
     slow_down(&mut cluster, &VOTERS);
     for _ in 0..70 {
         for (node, pending) in VOTERS.into_iter().zip(&mut pending) {

@@ -49,7 +49,8 @@ fn copies_sent(is_catching_up: bool) -> Result<f64, Box<dyn Error>> {
 /// The chunks that are in flight at the removal are sent once more. Heartbeats add a little to both figures.
 #[test]
 fn a_removed_member_that_lags_is_sent_its_entries_at_most_twice() -> Result<(), Box<dyn Error>> {
-    let (away, catching_up) = (copies_sent(false)?, copies_sent(true)?);
+    let away = copies_sent(false)?;
+    let catching_up = copies_sent(true)?;
     assert!(away < 1.5 && catching_up < 2.5, "{away}, {catching_up}");
     Ok(())
 }

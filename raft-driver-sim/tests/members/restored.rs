@@ -88,7 +88,8 @@ fn a_raised_majority_is_enough_whichever_nodes_start() {
 
 #[test]
 fn a_single_raised_node_raises_the_others_when_it_returns() {
-    let (mut cluster, late) = (restored(), VOTERS[2]);
+    let mut cluster = restored();
+    let late = VOTERS[2];
     let raised = raise(&cluster, late, NOW).unwrap();
     assert!(first_term(&mut cluster, &others(late)) < raised);
     assert_eq!(write(&mut cluster, VOTERS[0]), 2);
@@ -104,7 +105,8 @@ fn a_single_raised_node_raises_the_others_when_it_returns() {
 /// In particular, the counter that exposes an older copy stays as it is.
 #[test]
 fn only_the_state_file_changes() {
-    let (cluster, node) = (restored(), VOTERS[0]);
+    let cluster = restored();
+    let node = VOTERS[0];
     let mut before = files(cluster.disk(node));
     raise(&cluster, node, NOW).unwrap();
     let mut after = files(cluster.disk(node));
@@ -134,7 +136,8 @@ fn an_interrupted_raise_can_be_repeated() {
 
 #[test]
 fn a_node_that_waits_for_the_bootstrap_is_left_as_it_is() {
-    let (mut cluster, node) = (Ledger::cluster(&healing(), 1).unwrap(), VOTERS[0]);
+    let mut cluster = Ledger::cluster(&healing(), 1).unwrap();
+    let node = VOTERS[0];
     cluster.partition(&[node]);
     cluster.run_for(4 * T).unwrap();
     cluster.crash(node, Crash::Kill);

@@ -46,7 +46,8 @@ fn latency(cluster: &mut Nodes, node: NodeId, bytes: usize) -> Duration {
 /// Runs commands for some time, with short pauses. Returns the latency of the slowest one.
 #[track_caller]
 fn write_for(cluster: &mut Nodes, node: NodeId, time: Duration) -> Duration {
-    let (end, mut slowest) = (cluster.now() + time, Duration::ZERO);
+    let end = cluster.now() + time;
+    let mut slowest = Duration::ZERO;
     while cluster.now() < end {
         slowest = slowest.max(latency(cluster, node, 10));
         cluster.run_for(SECOND / 10).unwrap();
@@ -158,7 +159,8 @@ fn a_candidate_backs_off_until_a_slow_voter_has_responded() {
 #[ignore = "slow: .ci/run runs it"]
 fn leadership_and_membership_change_on_slow_disks_in_ci() {
     let mut cluster = settled(&Setup::default(), 1);
-    let ((first, _), spare) = (leader(&mut cluster), NodeId(3));
+    let (first, _) = leader(&mut cluster);
+    let spare = NodeId(3);
     let successor = others(first)[0];
     slow_down(
         &mut cluster,
@@ -298,7 +300,8 @@ fn a_follower_with_a_hung_log_does_not_campaign() {
 fn a_leader_with_a_slow_disk_gives_way_within_ten_seconds_in_ci() {
     for millis in [100, 300, 900] {
         let mut cluster = settled(&Setup::default(), 1);
-        let ((first, _), before) = (leader(&mut cluster), elections(&cluster));
+        let (first, _) = leader(&mut cluster);
+        let before = elections(&cluster);
         slow_down(&mut cluster, &[first], millis);
         write_for(&mut cluster, others(first)[0], 8 * SECOND);
         let slowest = write_for(&mut cluster, others(first)[0], MINUTE);
@@ -309,7 +312,8 @@ fn a_leader_with_a_slow_disk_gives_way_within_ten_seconds_in_ci() {
 
 #[test]
 fn distant_followers_with_fast_disks_count_as_faster() {
-    let (mut setup, delay) = (Setup::default(), Duration::from_millis(35));
+    let mut setup = Setup::default();
+    let delay = Duration::from_millis(35);
     setup.network = Conditions::delay(delay..=delay);
     let mut cluster = settled(&setup, 1);
     let (first, _) = leader(&mut cluster);
@@ -356,7 +360,8 @@ fn a_leader_whose_disk_stalls_for_most_of_each_second_is_replaced() {
     let mut cluster = settled(&Setup::default(), 1);
     // The successor has the same fault later, once it has been healthy for long enough to give way at once.
     for _ in 0..2 {
-        let ((slow, _), before) = (leader(&mut cluster), elections(&cluster));
+        let (slow, _) = leader(&mut cluster);
+        let before = elections(&cluster);
         stutter(&mut cluster, &[slow], SECOND * 8 / 10, SECOND, 8);
         assert_ne!(leader(&mut cluster).0, slow);
         write_for(&mut cluster, slow, 30 * SECOND);
@@ -427,7 +432,8 @@ fn with_take_back(preferred: NodeId) -> Nodes {
 
 #[test]
 fn no_leader_returns_the_leadership_to_a_disk_that_stutters() {
-    let (preferred, stall) = (VOTERS[0], SECOND * 8 / 10);
+    let preferred = VOTERS[0];
+    let stall = SECOND * 8 / 10;
     let mut cluster = with_take_back(preferred);
     let before = elections(&cluster);
     stutter(&mut cluster, &[preferred], stall, SECOND, 22);
@@ -483,7 +489,8 @@ fn transfers_become_rare_if_the_slowness_follows_the_leadership_in_ci() {
     let mut cluster = settled(&Setup::default(), 1);
     let mut counts = Vec::new();
     for _ in 0..2 {
-        let (before, end) = (elections(&cluster), cluster.now() + 10 * MINUTE);
+        let before = elections(&cluster);
+        let end = cluster.now() + 10 * MINUTE;
         while cluster.now() < end {
             let (slow, _) = leader(&mut cluster);
             others(slow).into_iter().for_each(|node| cluster.heal(node));
@@ -580,7 +587,8 @@ fn a_leader_stays_if_a_majority_applies_or_no_successor_would_reach_one() {
     for is_down in [false, true] {
         let mut cluster = settled(&Setup::default(), 1);
         let (first, term) = leader(&mut cluster);
-        let (client, silent) = (others(first)[0], others(first)[1]);
+        let client = others(first)[0];
+        let silent = others(first)[1];
         if is_down {
             cluster.set_stalled(first, Lane::Apply, true);
             cluster.crash(silent, Crash::Kill);

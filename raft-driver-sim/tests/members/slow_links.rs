@@ -167,7 +167,8 @@ fn a_leader_with_a_thin_link_waits_until_its_successor_has_the_backlog_in_ci() {
     let mut cluster = led_by_first(|_| {});
     set_round_trip(&mut cluster, &[FIRST], 400);
     cluster.set_bandwidth(FIRST, 250_000);
-    let (end, mut pending) = (cluster.now() + REPLACEMENT + 4 * SECOND, 0);
+    let end = cluster.now() + REPLACEMENT + 4 * SECOND;
+    let mut pending = 0;
     while cluster.now() < end {
         while pending < 8 {
             cluster.propose(FIRST, &Write::pad(100_000)).unwrap();

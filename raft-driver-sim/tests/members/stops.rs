@@ -33,7 +33,8 @@ fn follower(leader: NodeId) -> NodeId {
 
 /// Runs until the node has exited. Returns the results of its commands, and the time that this took.
 fn await_exit(cluster: &mut Nodes, node: NodeId) -> (Results, Duration) {
-    let (mut results, began) = (Vec::new(), cluster.now());
+    let mut results = Vec::new();
+    let began = cluster.now();
     run_until(cluster, |cluster| {
         results.extend(std::iter::from_fn(|| Some(cluster.next_answer(node)?.1)));
         cluster.view(node).is_none()

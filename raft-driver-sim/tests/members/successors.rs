@@ -18,8 +18,10 @@ const SEGMENT: u64 = 32_000;
 fn expect_the_best(arrange: impl Fn(&mut Nodes, NodeId, &[NodeId])) {
     for (voters, best) in each_follower() {
         let mut setup = Setup::default();
-        (setup.founders, setup.spares) = (voters, 0);
-        (setup.limits.log, setup.limits.uncommitted) = (SEGMENT, 1 << 14);
+        setup.founders = voters;
+        setup.spares = 0;
+        setup.limits.log = SEGMENT;
+        setup.limits.uncommitted = 1 << 14;
         let mut cluster = bootstrap(&setup);
         lead(&mut cluster, FIRST);
         let rest: Vec<_> = cluster

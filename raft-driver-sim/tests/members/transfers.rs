@@ -155,7 +155,8 @@ fn every_new_leader_waits_for_a_long_kill_delay() {
     let kill_delay = 10 * TIMEOUT;
     let mut cluster = bootstrap_with(|settings| settings.kill_delay = kill_delay);
     let is_waiting = |cluster: &Nodes, node| {
-        let (view, now) = (view(cluster, node), cluster.local_time(node));
+        let view = view(cluster, node);
+        let now = cluster.local_time(node);
         view.tenure.unwrap().may_start > now && view.active_at(now).is_none()
     };
     let (first, _) = settled_leader(&mut cluster);

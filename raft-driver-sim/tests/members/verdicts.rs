@@ -44,7 +44,8 @@ fn transfer(cluster: &mut Nodes, from: NodeId, to: NodeId) {
 #[track_caller]
 fn assert_not_counted(fault: impl Fn(&mut Nodes, NodeId), problem: &str) {
     let (mut cluster, leader, followers) = healthy(3);
-    let (faulty, successor) = (followers[0], followers[1]);
+    let faulty = followers[0];
+    let successor = followers[1];
     fault(&mut cluster, faulty);
     write(&mut cluster, leader);
     cluster.run_for(30 * T).unwrap();
@@ -153,7 +154,8 @@ fn the_inputs_of_the_alerts_keep_showing_a_hung_follower() {
 fn followers_count_only_if_the_path_between_them_allows_an_election_in_ci() {
     for (percent, tolerates) in [(50, 1), (145, 1), (195, 0), (600, 0)] {
         let (mut cluster, former, followers) = healthy(3);
-        let (leader, other) = (followers[0], followers[1]);
+        let leader = followers[0];
+        let other = followers[1];
         transfer(&mut cluster, former, leader);
         cluster.set_link_delay(other, T * percent / 200);
         cluster.set_link_delay(leader, Duration::ZERO);
@@ -183,9 +185,11 @@ fn followers_count_only_if_the_path_between_them_allows_an_election_in_ci() {
 fn a_path_between_followers_does_not_count_before_it_is_measured_in_ci() {
     for changes_leader in [false, true] {
         let mut setup = Setup::default();
-        (setup.founders, setup.spares) = (2, 1);
+        setup.founders = 2;
+        setup.spares = 1;
         let mut cluster = bootstrap(&setup);
-        let ((first, _), new) = (leader(&mut cluster), VOTERS[2]);
+        let (first, _) = leader(&mut cluster);
+        let new = VOTERS[2];
         cluster.start(new);
         for _ in 0..8 {
             cluster.admin(
@@ -306,7 +310,8 @@ fn a_new_leader_does_not_count_its_dead_predecessor_as_reachable() {
 #[test]
 fn no_removal_makes_the_majority_depend_on_an_impaired_voter() {
     let (mut cluster, former, followers) = healthy(3);
-    let (stuck, leader) = (followers[0], followers[1]);
+    let stuck = followers[0];
+    let leader = followers[1];
     cluster.set_stalled(stuck, Lane::Apply, true);
     write(&mut cluster, former);
     cluster.run_for(8 * T).unwrap();
@@ -388,7 +393,8 @@ fn a_node_that_is_stopping_is_no_spare() {
 #[test]
 fn a_witness_that_leads_names_the_paused_voter_that_could_run_the_program() {
     let (mut cluster, first, followers) = healthy(3);
-    let (paused, witness) = (followers[0], followers[1]);
+    let paused = followers[0];
+    let witness = followers[1];
     let mut options = Setup::default().options;
     options.witness = true;
     cluster.crash(witness, Crash::Kill);
@@ -435,7 +441,8 @@ fn a_paused_leader_whose_program_does_not_start_is_named_as_paused() {
 fn a_cluster_with_a_program_is_healthy_only_while_that_works_or_starts() {
     use ProgramState::{Idle, Starting, Working};
     let (mut cluster, former, followers) = healthy(3);
-    let (next, plain) = (followers[0], followers[1]);
+    let next = followers[0];
+    let plain = followers[1];
     report(&mut cluster, former, None, Some(Working));
     report(&mut cluster, next, None, Some(Idle));
     assert_verdicts(&mut cluster, &degraded(plain, Condition::NoProgram));

@@ -184,8 +184,10 @@ fn a_member_that_heals_holds_the_version_back_until_it_is_removed() {
 
 #[test]
 fn an_extra_node_holds_the_version_back_while_it_heals_and_not_after_it_has_left() {
-    let (mut setup, extra) = (Setup::default(), NodeId(3));
-    (setup.heals, setup.auto_scale) = (true, Some(40 * T));
+    let mut setup = Setup::default();
+    let extra = NodeId(3);
+    setup.heals = true;
+    setup.auto_scale = Some(40 * T);
     let mut cluster = Cluster::new(&setup, 1, |_| Mean::default(), None).unwrap();
     restart(&mut cluster, C, Some(1));
     restart(&mut cluster, extra, Some(1));
@@ -213,7 +215,8 @@ fn a_recovery_releases_the_version_in_ci() {
     for invariant in [Promise::Durable, Promise::EqualStates] {
         cluster.waive(invariant);
     }
-    let (disk, random) = (cluster.disk(A).clone(), Random::new(1, Stream::Script));
+    let disk = cluster.disk(A).clone();
+    let random = Random::new(1, Stream::Script);
     assert!(recover(Arc::new(disk), Box::new(random), Duration::ZERO, |_| true).unwrap());
     cluster.settings_mut(A).max_version = Some(1);
     cluster.start(A);

@@ -24,7 +24,8 @@ impl Arguments {
         let id = node_id(&id.ok_or(USAGE)?)?;
         let address = loopback(&words.next().ok_or(USAGE)?)?;
         let directory = words.next().ok_or(USAGE)?.into();
-        let (mut first, mut limits) = (None, Limits::default());
+        let mut first = None;
+        let mut limits = Limits::default();
         while let Some(option) = words.next() {
             match option.as_str() {
                 "--bootstrap" if first.is_none() => {

@@ -61,13 +61,15 @@ impl<D: Directory> Storage<D> {
 
     /// Replaces all records with this one.
     pub fn replace(&mut self, record: Record) {
-        (self.pending, self.replaces) = (vec![record], true);
+        self.pending = vec![record];
+        self.replaces = true;
     }
 
     /// Returns a job that makes all records so far durable.
     pub fn sync_job(&mut self) -> impl FnOnce() -> Result<()> + Send + use<D> {
         let directory = self.directory.clone();
-        let (records, replaces) = (take(&mut self.pending), take(&mut self.replaces));
+        let records = take(&mut self.pending);
+        let replaces = take(&mut self.replaces);
         move || {
             let mut bytes = Vec::new();
             for body in records.iter().map(Record::encode) {

@@ -125,7 +125,8 @@ impl Datagrams {
     }
 
     pub(crate) fn referred(&mut self, now: Duration, id: NodeId, address: SocketAddr) {
-        let (silence_timeout, may_contact) = (self.silence_timeout(), self.sends_to(now, id));
+        let silence_timeout = self.silence_timeout();
+        let may_contact = self.sends_to(now, id);
         if let Some(address) = reachable_as(address, self.listen)
             && let Some(peer) = self.peers.get_mut(id).filter(|_| may_contact)
             && peer.may_try(address, self.interval, now)

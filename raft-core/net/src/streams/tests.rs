@@ -89,10 +89,8 @@ impl World {
     /// Delivers datagrams until nobody sends any.
     fn exchange(&mut self) {
         loop {
-            let (there, back) = (
-                datagrams(&mut self.client, self.now),
-                datagrams(&mut self.server, self.now),
-            );
+            let there = datagrams(&mut self.client, self.now);
+            let back = datagrams(&mut self.server, self.now);
             if there.is_empty() && back.is_empty() {
                 return;
             }
@@ -109,7 +107,8 @@ impl World {
 
     /// Delivers a datagram to the server, and any stateless reset back to the client.
     fn deliver(&mut self, datagram: &[u8]) -> Outcome {
-        let (now, mut response) = (self.now, Vec::new());
+        let now = self.now;
+        let mut response = Vec::new();
         let remote = |token: &Token| Remote {
             id: token.client,
             run: token.run,
@@ -167,7 +166,8 @@ impl World {
 
 /// All that a node sends now, one datagram each.
 fn datagrams(node: &mut Streams, now: Instant) -> Vec<Vec<u8>> {
-    let (mut all, mut buffer) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut buffer = Vec::new();
     while let Some(transmit) = node.transmit(now, 10, &mut buffer) {
         let length = transmit.segment_size.unwrap_or(transmit.size);
         all.extend(buffer[..transmit.size].chunks(length).map(<[u8]>::to_vec));
@@ -253,10 +253,8 @@ fn tls_rejects_a_client_with_a_copied_connection_id() {
 #[test]
 fn forged_packets_get_no_response() {
     let mut world = World::connected();
-    let (first, short) = (
-        world.recording[0].clone(),
-        world.recording.last().unwrap().clone(),
-    );
+    let first = world.recording[0].clone();
+    let short = world.recording.last().unwrap().clone();
     let ours = world.server.links.len();
     for kind in 0..=255 {
         for version in [0, 1, 2, 0xff00_001d_u32, 0x0a1a_2a3a] {

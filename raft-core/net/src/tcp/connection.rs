@@ -211,7 +211,8 @@ mod tests {
     /// The three greetings and a sign of life, as 0.1.4 writes them to its sockets.
     #[test]
     fn golden_bytes() {
-        let (now, address) = (Duration::ZERO, SocketAddr::from(([127, 0, 0, 1], 1)));
+        let now = Duration::ZERO;
+        let address = SocketAddr::from(([127, 0, 0, 1], 1));
         let end = || End::accepted(Connection(0), now, address);
         let mut ends = [(end(), transport(1)), (end(), transport(2))];
         let (opener, transport) = &mut ends[0];

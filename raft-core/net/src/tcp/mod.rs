@@ -184,7 +184,8 @@ impl Tcp {
             }
             (Ok(Some(record)), _) => match end.greeted(now, record, &mut datagrams.transport) {
                 Ok(()) => {
-                    let (phase, lane) = (end.phase, end.lane);
+                    let phase = end.phase;
+                    let lane = end.lane;
                     self.follow_greeting(id, phase, lane, datagrams);
                     return None;
                 }
@@ -320,7 +321,8 @@ impl Tcp {
 
     /// Closes and opens connections, and queues the signs of life.
     pub(crate) fn serve(&mut self, datagrams: &mut Datagrams, sink: &mut dyn Sink) {
-        let (now, timeout) = (self.now, self.timeout);
+        let now = self.now;
+        let timeout = self.timeout;
         for route in &mut self.routes {
             let end = |lane| {
                 let is_it =
@@ -448,7 +450,8 @@ pub(crate) struct Router<'a> {
 
 impl Sink for Router<'_> {
     fn send(&mut self, transmit: Transmit<'_>, drops: &mut Drops) -> bool {
-        let (now, tcp) = (self.tcp.now, &mut *self.tcp);
+        let now = self.tcp.now;
+        let tcp = &mut *self.tcp;
         for route in &mut tcp.routes {
             if route.address == Some(transmit.to) {
                 route.wanted_until = now + tcp.timeout * WANTED_TIMEOUTS;

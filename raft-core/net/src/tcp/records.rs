@@ -135,7 +135,9 @@ mod tests {
 
     testkit::seeded::properties! {
         fn records_survive_any_division_of_the_stream(records: Vec<(Vec<u8>, u8)>) -> bool {
-            let (mut queue, mut reader, mut received) = (Queue::default(), Reader::default(), Vec::new());
+            let mut queue = Queue::default();
+            let mut reader = Reader::default();
+            let mut received = Vec::new();
             let mut write = |queue: &mut Queue, most: usize| {
                 queue.write(|bytes| {
                     let part = &bytes[..most.min(bytes.len())];
@@ -154,7 +156,9 @@ mod tests {
 
     #[test]
     fn a_stalled_queue_keeps_its_limit_and_drops_only_whole_records() {
-        let (mut queue, mut stream, mut received) = (Queue::default(), Vec::new(), Vec::new());
+        let mut queue = Queue::default();
+        let mut stream = Vec::new();
+        let mut received = Vec::new();
         assert!(queue.push(NOW, b"begun", 20));
         queue.write(|bytes| {
             stream.extend(&bytes[..3]);
@@ -174,7 +178,8 @@ mod tests {
 
     #[test]
     fn an_overlong_record_is_refused_by_its_header() {
-        let (mut reader, mut spare) = (Reader::default(), Vec::new());
+        let mut reader = Reader::default();
+        let mut spare = Vec::new();
         assert_eq!(reader.next(&mut &[11][..], 10, &mut spare), Ok(None));
         assert_eq!(reader.next(&mut &[0][..], 10, &mut spare), Err(TooLong));
     }

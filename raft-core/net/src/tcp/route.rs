@@ -45,7 +45,8 @@ impl Attempts {
     /// A connection that was opened at `began` has worked, and is now closed.
     pub(super) fn hurry(&mut self, began: Duration, lease: Duration) {
         let pause = lease / FIRST_PAUSES_PER_LEASE;
-        (self.next, self.pause) = (began + pause, Some(pause));
+        self.next = began + pause;
+        self.pause = Some(pause);
     }
 
     pub(super) fn begin(&mut self, now: Duration, timeout: Duration) {

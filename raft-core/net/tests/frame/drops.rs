@@ -109,12 +109,14 @@ fn a_joining_node_need_not_know_the_initial_members() {
     };
     let joining = || {
         let identity = Identity::new(CLUSTER, NodeId(4), members(&[]));
-        let (timing, keys) = (timing(Options::default()), keyring(&[(1, 7)]));
+        let timing = timing(Options::default());
+        let keys = keyring(&[(1, 7)]);
         let mut joining = Transport::new(&identity, timing, Some(keys), random(4));
         joining.set_peers(&[A]);
         joining
     };
-    let (mut a, mut b) = (member(), joining());
+    let mut a = member();
+    let mut b = joining();
     let datagram = a.seal(NodeId(4), None).to_vec();
     assert!(matches!(b.open(&datagram), Opened::Stale { from: A, .. }));
     let datagram = b.seal(A, None).to_vec();
@@ -144,16 +146,15 @@ fn a_membership_change_keeps_the_challenges_of_the_remaining_peers() {
 /// The names of the two clusters have the same four-byte digest.
 #[test]
 fn the_name_of_the_cluster_is_authenticated() {
-    let (one, two) = ("plumless", "buckeroo");
+    let one = "plumless";
+    let two = "buckeroo";
     assert_eq!(
         crc32fast::hash(one.as_bytes()),
         crc32fast::hash(two.as_bytes())
     );
     let node = |cluster: &str, id| {
-        let (identity, keys) = (
-            Identity::new(cluster, id, members(&VOTERS)),
-            keyring(&[(1, 7)]),
-        );
+        let identity = Identity::new(cluster, id, members(&VOTERS));
+        let keys = keyring(&[(1, 7)]);
         Transport::new(&identity, timing(Options::default()), Some(keys), random(1))
     };
     assert_eq!(dropped(node(one, A), node(two, B)), DropReason::Unauthentic);

@@ -122,7 +122,8 @@ fn the_timing_digest_covers_exactly_the_shared_settings() {
 #[test]
 fn sizes_of_datagrams() {
     let sizes = |term, index, round| {
-        let (mut encrypted, mut plaintext) = (encrypted(A, 1), plaintext(A, 1));
+        let mut encrypted = encrypted(A, 1);
+        let mut plaintext = plaintext(A, 1);
         let mut sizes = vec![(
             "empty",
             encrypted.seal(B, None).len(),
@@ -173,7 +174,8 @@ fn sizes_of_datagrams() {
 
 #[test]
 fn the_longest_datagram_fits() {
-    let (me, peer) = (NodeId(u64::MAX), NodeId(u64::MAX - 1));
+    let me = NodeId(u64::MAX);
+    let peer = NodeId(u64::MAX - 1);
     let mut a = Transport::new(
         &Identity::new(CLUSTER, me, members(&[me, peer])),
         timing(Options::default()),

@@ -18,7 +18,8 @@ fn is_message(opened: Opened<'_>) -> bool {
 
 #[test]
 fn a_message_is_accepted_once_its_sender_has_learned_the_challenge() {
-    let (mut a, mut b) = (encrypted(A, 1), encrypted(B, 2));
+    let mut a = encrypted(A, 1);
+    let mut b = encrypted(B, 2);
     let first = a.seal(B, Some(&MESSAGE)).to_vec();
     let Opened::Stale {
         from: A,
@@ -44,7 +45,8 @@ fn a_message_is_accepted_once_its_sender_has_learned_the_challenge() {
 /// The sender encrypts all of these before it can learn the new challenge that its first frame triggers.
 #[test]
 fn the_whole_first_burst_after_a_start_is_accepted() {
-    let (mut a, mut b) = (encrypted(A, 1), encrypted(B, 2));
+    let mut a = encrypted(A, 1);
+    let mut b = encrypted(B, 2);
     send_challenge(&mut a, &mut b, B);
     let burst: Vec<_> = (0..3).map(|_| a.seal(B, Some(&MESSAGE)).to_vec()).collect();
     for datagram in &burst {
@@ -72,7 +74,8 @@ fn renewals_lose_no_datagram_while_both_nodes_send() {
 #[test]
 fn a_peer_that_was_removed_and_added_again_is_accepted() {
     for seed in 0..100 {
-        let (mut a, mut b) = (encrypted(A, 1), encrypted(B, seed));
+        let mut a = encrypted(A, 1);
+        let mut b = encrypted(B, seed);
         exchange_challenges(&mut a, &mut b);
         b.set_peers(&[]);
         b.set_peers(&[A]);
@@ -126,7 +129,8 @@ fn a_restart_of_the_sender_makes_recordings_stale() {
 /// The receiver never got this datagram, or any other from the same process.
 #[test]
 fn undelivered_recordings_are_stale_after_a_restart_of_the_sender() {
-    let (mut a, mut b) = (encrypted(A, 1), encrypted(B, 2));
+    let mut a = encrypted(A, 1);
+    let mut b = encrypted(B, 2);
     send_challenge(&mut a, &mut b, B);
     let recording = a.seal(B, Some(&MESSAGE)).to_vec();
     let mut restarted = encrypted(A, 3);
@@ -235,7 +239,8 @@ impl World {
     /// Delivers a recording and the responses that follow.
     fn deliver(&mut self, index: usize) -> Result<(), String> {
         let recording = &self.recordings[index];
-        let (mut to, mut bytes) = (recording.to, recording.bytes.clone());
+        let mut to = recording.to;
+        let mut bytes = recording.bytes.clone();
         let old = recording.run != self.runs[to] || self.renewals[to] >= recording.renewals + 2;
         for responses in 0.. {
             let response = match self.nodes[to].open(&bytes) {

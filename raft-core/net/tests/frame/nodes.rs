@@ -88,14 +88,16 @@ pub(crate) fn send_challenge(from: &mut Transport, to: &mut Transport, id: NodeI
 
 /// Two nodes that know each other's challenge.
 pub(crate) fn pair(make: impl Fn(NodeId, u64) -> Transport) -> (Transport, Transport) {
-    let (mut a, mut b) = (make(A, 1), make(B, 2));
+    let mut a = make(A, 1);
+    let mut b = make(B, 2);
     exchange_challenges(&mut a, &mut b);
     (a, b)
 }
 
 /// A message of each kind with these numbers.
 pub(crate) fn messages(term: u64, index: u64, round: u64) -> [(&'static str, Message); 7] {
-    let (term, nonce) = (Term(term), u64::MAX);
+    let term = Term(term);
+    let nonce = u64::MAX;
     let last_log = LogPosition {
         term,
         index: LogIndex(index),

@@ -78,7 +78,8 @@ impl Precaution {
         now: Duration,
     ) {
         let commits = round_trip.commit_time.saturating_mul(LEAST_ROUND_TRIPS);
-        let (slow, sample) = (Self::SLOW.max(commits), &request.samples[0]);
+        let slow = Self::SLOW.max(commits);
+        let sample = &request.samples[0];
         match &mut self.0 {
             _ if took <= slow && !has_queue => self.0 = None,
             Some(limit) => limit.raise(sample, round_trip, now),

@@ -42,7 +42,8 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Cluster {
-        let (mut replica, now) = (Replica::open(Notes::default()).unwrap(), Duration::ZERO);
+        let mut replica = Replica::open(Notes::default()).unwrap();
+        let now = Duration::ZERO;
         replica.found().unwrap();
         Cluster {
             caller: Caller::new(ID, &replica, 7, RETRY_TIMEOUT, now),
@@ -90,7 +91,8 @@ impl Cluster {
     }
 
     fn deliver(&mut self, request: usize) {
-        let (request, term) = (&self.requests[request], self.term);
+        let request = &self.requests[request];
+        let term = self.term;
         match request.sequence {
             Some(request) if !self.proposed.allows(term, ID, request) => return,
             Some(request) => self.proposed.record(term, ID, request),
@@ -132,7 +134,8 @@ fn whatever_happens_to_requests_each_command_keeps_the_order_that_it_was_guarant
     fn holds(steps: Vec<(u8, usize)>) {
         let mut cluster = Cluster::new().with_session();
         // For each abandoned command: the next command and the next request at that time.
-        let (mut abandoned, mut keeps_order) = (BTreeMap::new(), Vec::new());
+        let mut abandoned = BTreeMap::new();
+        let mut keeps_order = Vec::new();
         for (step, which) in steps {
             let recent = |count: usize| count.checked_sub(1 + which % 8);
             match (
@@ -159,7 +162,8 @@ fn whatever_happens_to_requests_each_command_keeps_the_order_that_it_was_guarant
         cluster.wait(RETRY_TIMEOUT * (1 << MAX_DOUBLINGS));
         cluster.deliver_from(retry);
         cluster.deliver_from(0);
-        let (log, sent) = (&cluster.replica.state().0, cluster.sent());
+        let log = &cluster.replica.state().0;
+        let sent = cluster.sent();
         for (command, keeps_order) in keeps_order.into_iter().enumerate() {
             let runs = log.iter().filter(|logged| **logged == command).count();
             let highest_before = log

@@ -107,7 +107,8 @@ pub(super) fn set_aside_damaged(dir: &dyn Dir, name: &str) -> io::Result<()> {
         dir.sync(around)?;
     }
     let (folder, file) = name.rsplit_once('/').unwrap_or(("", name));
-    let (taken, mut count) = (dir.list(DAMAGED)?, 1);
+    let taken = dir.list(DAMAGED)?;
+    let mut count = 1;
     while taken.contains(&format!("{folder}.{file}.{count}")) {
         count += 1;
     }

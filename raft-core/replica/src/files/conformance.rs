@@ -55,7 +55,8 @@ const RULES: &[Rule] = &[
         },
     ),
     ("`read_at` reads at its offset, in any order", |dir| {
-        let (file, mut bytes) = (write(dir, TOP, b"ab")?, [0; 2]);
+        let file = write(dir, TOP, b"ab")?;
+        let mut bytes = [0; 2];
         file.read_at(1, &mut bytes[..1])?;
         file.read_at(0, &mut bytes[1..])?;
         Ok(bytes == *b"ba")
@@ -63,7 +64,8 @@ const RULES: &[Rule] = &[
     (
         "all handles of a file see a write before it is synced",
         |dir| {
-            let (writer, reader) = (dir.create(TOP)?, dir.open(TOP)?);
+            let writer = dir.create(TOP)?;
+            let reader = dir.open(TOP)?;
             writer.write_at(0, b"new")?;
             holds(reader, b"new")
         },

@@ -153,7 +153,8 @@ impl QuotaDir {
 
     /// Sets these bytes aside for deleting the log, unless space or inodes are already short. The member can run without them.
     pub(crate) fn hold_for_compaction(&self, bytes: u64) {
-        let (spares, margins) = (&self.0.spares, self.0.margins);
+        let spares = &self.0.spares;
+        let margins = self.0.margins;
         if spares.held().is_some() && self.free().is_ok_and(|free| free >= margins.ample / 2) {
             let _ = spares.hold_compaction(bytes);
         }
@@ -166,7 +167,8 @@ impl QuotaDir {
 
     /// Fills the spare files while space is ample. Otherwise keeps what is left of them, and refills them as space is freed.
     pub(crate) fn restock(&self) {
-        let (spares, margins) = (&self.0.spares, self.0.margins);
+        let spares = &self.0.spares;
+        let margins = self.0.margins;
         let stock = &mut spares.stock();
         let bytes = match self.free() {
             Ok(free) if free >= margins.ample => margins.spare,
@@ -197,8 +199,10 @@ impl QuotaDir {
 
     /// Tries whether more can be written: `bytes` if no limit is known, and otherwise enough to forget that limit.
     pub(crate) fn probe(&self, bytes: u64) -> io::Result<()> {
-        let (Shared { dir, spares, .. }, margins) = (&*self.0, self.0.margins);
-        let (has_limit, reported) = (self.has_limit(), dir.free()?);
+        let Shared { dir, spares, .. } = &*self.0;
+        let margins = self.0.margins;
+        let has_limit = self.has_limit();
+        let reported = dir.free()?;
         let goal = if has_limit {
             self.free()?
                 .saturating_add(margins.ample)

@@ -96,7 +96,8 @@ fn name(LogPosition { term, index }: LogPosition, suffix: &str) -> String {
 /// The inverse of [`name`], for a name within the folder. Another program's `snapshots/2024-01` is no snapshot.
 pub(super) fn position(file: &str, suffix: &str) -> Option<LogPosition> {
     let (index, term) = file.strip_suffix(suffix)?.split_once('-')?;
-    let (index, term) = (LogIndex(index.parse().ok()?), Term(term.parse().ok()?));
+    let index = LogIndex(index.parse().ok()?);
+    let term = Term(term.parse().ok()?);
     let position = LogPosition { term, index };
     (name(position, suffix) == format!("{FOLDER}/{file}")).then_some(position)
 }
@@ -290,7 +291,9 @@ impl Snapshots {
                 file: self.0.open(name)?,
                 offset: 0,
             };
-            let (mut magic, mut length, mut checksum) = ([0; 8], [0; 4], [0; 4]);
+            let mut magic = [0; 8];
+            let mut length = [0; 4];
+            let mut checksum = [0; 4];
             for field in [&mut magic[..], &mut length, &mut checksum] {
                 reader.read_exact(field)?;
             }

@@ -163,7 +163,8 @@ fn read_fields<'a>(fields: &mut Fields<'a>, version: u32) -> Option<(&'a [u8], N
         ([1], node) => Some(NodeId(node)),
         _ => return None,
     };
-    let (seconds, nanoseconds) = (fields.u64()?, fields.u32()?);
+    let seconds = fields.u64()?;
+    let nanoseconds = fields.u32()?;
     if nanoseconds >= 1_000_000_000 {
         return None;
     }

@@ -125,7 +125,8 @@ mod tests {
     #[test]
     fn it_behaves_like_an_ordered_map() {
         fn agrees(changes: Vec<(u8, u8, u8)>) -> bool {
-            let (mut map, mut model) = (NodeMap::default(), BTreeMap::new());
+            let mut map = NodeMap::default();
+            let mut model = BTreeMap::new();
             changes.into_iter().all(|(kind, id, value)| {
                 let id = NodeId(u64::from(id % 8));
                 let has_same_result = match kind % 3 {

@@ -79,7 +79,9 @@ impl Watchdog {
         if time < MIN_SLOW_TIME {
             return None;
         }
-        let (call, entry, seconds) = (watched.call.0, self.activity.entry().0, time.as_secs());
+        let call = watched.call.0;
+        let entry = self.activity.entry().0;
+        let seconds = time.as_secs();
         let (cause, remedy) = match call {
             READ => (
                 "waiting for a closure of `read` or `peek`".to_owned(),

@@ -23,7 +23,8 @@ pub(super) fn write_verified<T: Serialize + DeserializeOwned>(value: &T) -> io::
 
 impl SessionState<Opaque> {
     fn decode_results<A: DeserializeOwned>(self, is_tree: bool) -> SessionState<A> {
-        let (mut answers, mut foreign) = (Numbered::new(), self.foreign);
+        let mut answers = Numbered::new();
+        let mut foreign = self.foreign;
         for (number, result) in self.answers.iter() {
             match result.decode(is_tree) {
                 Some(answer) => answers.insert(number, answer),
@@ -114,7 +115,8 @@ mod tests {
     where
         A: Clone + Debug + PartialEq + Serialize + DeserializeOwned,
     {
-        let (mut old, id) = (AppliedState::new(), SessionId(raft_core::LogIndex(0)));
+        let mut old = AppliedState::new();
+        let id = SessionId(raft_core::LogIndex(0));
         old.open_session(7, None);
         let answers = &mut old.touch_session(id, 0).unwrap().answers;
         answers.insert(1, result.clone());

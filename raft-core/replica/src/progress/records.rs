@@ -172,7 +172,8 @@ mod tests {
     #[test]
     fn sessions_of_any_size_read_back_from_bounded_records_and_leave_none_behind() {
         fn holds(steps: Vec<(bool, u8, bool)>) {
-            let (mut progress, mut stored) = (AppliedState::new(), BTreeMap::new());
+            let mut progress = AppliedState::new();
+            let mut stored = BTreeMap::new();
             progress.track_all_sessions();
             let ids = [1, 2].map(|index| open_session(&mut progress, index));
             let releases = [(false, 0, false), (true, 0, false)];

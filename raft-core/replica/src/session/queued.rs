@@ -29,7 +29,8 @@ enum Encoding {
 impl Queued {
     #[inline(always)]
     pub(super) fn new<S>(command: Prepared<S>) -> Queued {
-        let (written, mut inline) = (command.written.bytes, [0; MAX_INLINE_BYTES]);
+        let written = command.written.bytes;
+        let mut inline = [0; MAX_INLINE_BYTES];
         let bytes = match inline.get_mut(..written.len()) {
             Some(start) => {
                 start.copy_from_slice(&written);

@@ -14,7 +14,8 @@ pub(crate) struct Opaque(Tree);
 impl Opaque {
     /// The value as a `T`. `is_tree` says whether it was stored as a [`Tree`], in which some types have another representation.
     pub(crate) fn decode<T: DeserializeOwned>(&self, is_tree: bool) -> Option<T> {
-        let (form, mut bytes) = (if is_tree { Form::Tree } else { Form::Plain }, Vec::new());
+        let form = if is_tree { Form::Tree } else { Form::Plain };
+        let mut bytes = Vec::new();
         form.write(&mut bytes, self).ok()?;
         super::read(&mut &*bytes).ok()
     }

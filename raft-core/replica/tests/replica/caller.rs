@@ -86,7 +86,9 @@ fn a_small_command_does_not_overtake_a_large_one() {
 #[test]
 fn commands_keep_their_order_while_requests_are_lost_repeated_and_delayed() {
     fn holds(steps: Vec<(u8, usize)>) -> bool {
-        let (mut member, mut sent, mut count) = (opened(), Vec::<Vec<u8>>::new(), 0);
+        let mut member = opened();
+        let mut sent = Vec::<Vec<u8>>::new();
+        let mut count = 0;
         for (step, which) in steps {
             match step % 5 {
                 0 => member.caller.repeat(),
@@ -108,7 +110,8 @@ fn commands_keep_their_order_while_requests_are_lost_repeated_and_delayed() {
 
 #[test]
 fn commands_in_any_order_fill_a_window_and_then_share_a_request() {
-    let (mut member, mut sent) = (opened(), Vec::new());
+    let mut member = opened();
+    let mut sent = Vec::new();
     for number in 0..7 {
         member
             .caller
@@ -135,7 +138,8 @@ fn the_timeout_doubles_with_each_retry_up_to_a_limit() {
 
 #[test]
 fn a_full_disk_refuses_commands_for_a_second_or_until_the_leader_changes() {
-    let (mut caller, second) = (opened().caller, Duration::from_secs(1));
+    let mut caller = opened().caller;
+    let second = Duration::from_secs(1);
     caller.disk_is_full(START);
     assert_eq!(caller.submit(note(0, 1), second / 2), Err(Refusal::Full));
     caller.submit(note(0, 1), second).unwrap();
@@ -218,7 +222,8 @@ fn is_refused_after(setbacks: [Setback; 3], is_sent: bool) -> bool {
     let opened = is_sent.then(|| member.commit(&opening).unwrap());
     let ticket = member.caller.submit(note(0, 1), START).unwrap();
     let bytes = member.requests(START).concat().len();
-    let (mut results, mut now) = (Vec::new(), START);
+    let mut results = Vec::new();
+    let mut now = START;
     for setback in setbacks {
         let caller = &mut member.caller;
         match setback {
@@ -279,7 +284,8 @@ fn after_any_three_setbacks_a_command_is_refused_exactly_if_it_was_never_sent() 
 
 #[test]
 fn a_command_after_a_long_pause_gets_a_new_session() {
-    let (mut member, late) = (opened(), at(7_200));
+    let mut member = opened();
+    let late = at(7_200);
     let other = Session::<Notes>::new(None, 9).request().unwrap();
     member
         .replica

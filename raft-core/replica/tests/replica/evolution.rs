@@ -43,7 +43,9 @@ enum Outcome<'a> {
 
 #[track_caller]
 fn load<New: Value, const VERSION: u32>(old: State<impl Value, VERSION>, expected: Outcome<'_>) {
-    let (form, old, mut image) = (old.form, Replica::open(old).unwrap(), Vec::new());
+    let form = old.form;
+    let old = Replica::open(old).unwrap();
+    let mut image = Vec::new();
     old.backup(None).unwrap()(&mut image).unwrap();
     assert_eq!(
         image.windows(4).any(|window| window == b"Some"),
@@ -286,7 +288,8 @@ impl StateMachine for Name {
 
 #[test]
 fn a_skipped_field_of_a_command_arrives_as_its_default() {
-    let (mut log, User { id, full_name }) = (super::Log::<Name>::new(), user());
+    let mut log = super::Log::<Name>::new();
+    let User { id, full_name } = user();
     let mut session = log.session(1);
     let ticket = session.submit(Skipped { id, full_name });
     log.run(&mut session, super::at(0));

@@ -54,7 +54,9 @@ const TREE: &[u8] = b"\xc1\x81\xa3Map\x93\x92\x81\xa4Text\xa5files\x81\xa4List\x
 #[test]
 fn golden_forms_of_a_state() {
     for (quota, released) in [(None, PLAIN), (Some(None), TREE)] {
-        let (state, mut written, mut stored) = (sample(quota), Vec::new(), Vec::new());
+        let state = sample(quota);
+        let mut written = Vec::new();
+        let mut stored = Vec::new();
         state.image().unwrap()(&mut written).unwrap();
         state.verified_image(&[]).unwrap()(&mut stored).unwrap();
         assert_eq!([written, stored], [released; 2]);
@@ -66,7 +68,8 @@ fn golden_forms_of_a_state() {
 #[test]
 fn restore_and_check_do_not_read_ahead() {
     let images = [PLAIN, TREE, PLAIN, TREE, b"rest"].concat();
-    let (mut rest, mut state) = (&images[..], Files::default());
+    let mut rest = &images[..];
+    let mut state = Files::default();
     for quota in [None, Some(None)] {
         state.restore(&mut rest).unwrap();
         assert_eq!(state, sample(quota));

@@ -361,7 +361,8 @@ fn upgrade(old: &Replica<Old>) -> Replica<New> {
 
 #[test]
 fn a_command_that_waits_for_a_version_keeps_no_later_results_cached_and_runs_once() {
-    let (mut log, mut session) = (Log::<New>::new(), Session::<New>::new(None, 7));
+    let mut log = Log::<New>::new();
+    let mut session = Session::<New>::new(None, 7);
     let held = session.submit(NewCommand::Rename("held".to_owned()));
     let mut sizes = Vec::new();
     for _ in 0..20 {
@@ -391,7 +392,8 @@ fn a_command_that_waits_for_a_version_keeps_no_later_results_cached_and_runs_onc
 #[test]
 fn members_are_upgraded_one_after_another_and_then_run_new_commands() {
     let members = [0, 1].map(NodeId);
-    let (mut first, mut second) = (Log::<Old>::new(), Log::<Old>::new());
+    let mut first = Log::<Old>::new();
+    let mut second = Log::<Old>::new();
     let mut commit = |entry: &[u8], second: Option<&mut Log<Old>>| {
         second.map(|log| log.commit(entry, &mut []));
         first.commit(entry, &mut []);
@@ -410,10 +412,8 @@ fn members_are_upgraded_one_after_another_and_then_run_new_commands() {
     };
     let mut session = Session::<New>::new(Some(members[0]), 10);
     let rename = || NewCommand::Rename("sevens".to_owned());
-    let (early, old) = (
-        session.submit(rename()),
-        session.submit(NewCommand::Push(7)),
-    );
+    let early = session.submit(rename());
+    let old = session.submit(NewCommand::Push(7));
     for _ in 0..2 {
         let stamp = Stamp {
             version: new.replica.known_to(members),
@@ -425,7 +425,8 @@ fn members_are_upgraded_one_after_another_and_then_run_new_commands() {
     }
     assert_eq!(session.answer(old), Some(Ok(1)));
     assert_eq!(second.replica.state().numbers, [7]);
-    let (needs, version) = (2, 1);
+    let needs = 2;
+    let version = 1;
     let refused = CommandError::Refused(Refusal::TooNew { needs, version });
     assert_eq!(session.give_up(early), refused);
 
@@ -481,16 +482,15 @@ impl StateMachine for Verbose {
 
 #[test]
 fn results_are_released_after_a_command_has_waited_for_its_version() {
-    let (mut log, mut session) = (Log::<Verbose>::new(), Session::new(None, 7));
+    let mut log = Log::<Verbose>::new();
+    let mut session = Session::new(None, 7);
     let held = session.submit(2);
     for version in [1; 3].into_iter().chain([2; 100]) {
-        let (ticket, stamp) = (
-            session.submit(1),
-            Stamp {
-                version,
-                ..Stamp::default()
-            },
-        );
+        let ticket = session.submit(1);
+        let stamp = Stamp {
+            version,
+            ..Stamp::default()
+        };
         while let Some(request) = session.request() {
             log.commit(&stamp.entry(&request), &mut [&mut session]);
         }
@@ -505,7 +505,8 @@ fn results_are_released_after_a_command_has_waited_for_its_version() {
 fn results_are_released_after_a_command_that_overtook_another_is_abandoned() {
     let mut log = Log::<Verbose>::new();
     let mut session = log.session(1);
-    let (_held, lost) = (session.submit(2), session.submit(1));
+    let _held = session.submit(2);
+    let lost = session.submit(1);
     assert!(session.request().is_some());
     assert_eq!(session.abandon(lost), CommandError::Unknown(Some(lost)));
     session.repeat();

@@ -85,7 +85,8 @@ mod tests {
     fn a_start_that_fails_again_outwaits_the_other_hosts() {
         let now = Instant::at(Duration::ZERO);
         for (voters, expected) in [(1, [1, 2]), (3, [1, 105]), (5, [1, 315])] {
-            let (mut backoff, ran) = (Backoff::default(), Duration::from_secs(70));
+            let mut backoff = Backoff::default();
+            let ran = Duration::from_secs(70);
             assert_eq!(
                 [(); 2].map(|()| backoff.begin_after_failed_start(now, ran, voters).as_secs()),
                 expected
@@ -95,7 +96,8 @@ mod tests {
 
     #[test]
     fn delays_double_up_to_a_minute_and_a_long_run_resets_them() {
-        let (mut backoff, now) = (Backoff::default(), Instant::at(Duration::ZERO));
+        let mut backoff = Backoff::default();
+        let now = Instant::at(Duration::ZERO);
         let delays = [(); 8].map(|()| backoff.begin(now, Duration::ZERO).as_secs());
         assert_eq!(delays, [1, 2, 4, 8, 16, 32, 60, 60]);
         assert!(backoff.waiting() && !backoff.finish(now));

@@ -198,7 +198,8 @@ fn after_exit(settings: &Settings, config: &Config) -> String {
 /// Describes how long there is no active leader after a host's crash. A new leader becomes active after `wait`.
 fn failover(settings: &Settings, config: &Config, wait: Duration) -> String {
     let voters = voters(settings);
-    let (heartbeat, t) = (config.heartbeat_interval(), config.election_timeout());
+    let heartbeat = config.heartbeat_interval();
+    let t = config.election_timeout();
     if voters < 3 {
         return "impossible: without the crashed node there is no majority".to_owned();
     }

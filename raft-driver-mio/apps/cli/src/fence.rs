@@ -114,10 +114,8 @@ fn acquire(args: &Args) -> Result<File, Failure> {
     })?;
     let in_file = |error: &dyn fmt::Display| failed(format!("{}: {error}", args.state.display()));
     let bad_path = |error: io::Error| {
-        let (state, remedy) = (
-            args.state.display(),
-            "specify a file in an existing, writable directory",
-        );
+        let state = args.state.display();
+        let remedy = "specify a file in an existing, writable directory";
         failed(format!("state: {state}: {error}: {remedy}"))
     };
     let state = resolve(&args.state).map_err(bad_path)?;
@@ -197,7 +195,8 @@ fn lock(state: &Path, wait: Option<Duration>) -> Result<File, Failure> {
 }
 
 fn open_lock(path: &Path, owner: Owner) -> io::Result<File> {
-    let (existed, mut options) = (path.exists(), OpenOptions::new());
+    let existed = path.exists();
+    let mut options = OpenOptions::new();
     match options.write(true).create(true).truncate(false).open(path) {
         // Another user has created it. Only NFS needs write access for a lock.
         Err(error) if existed && error.kind() == ErrorKind::PermissionDenied => File::open(path),

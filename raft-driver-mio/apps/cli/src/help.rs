@@ -41,7 +41,8 @@ pub(crate) fn grouped(cli: Command) -> Command {
         .map(|command| command.get_name().len());
     let width = names.max().unwrap_or(0);
     let style = cli.get_styles();
-    let (header, literal) = (style.get_header(), style.get_literal());
+    let header = style.get_header();
+    let literal = style.get_literal();
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in GROUPS {
         template += &format!("\n{header}{heading}:{header:#}\n");
@@ -49,7 +50,8 @@ pub(crate) fn grouped(cli: Command) -> Command {
             .split(' ')
             .filter_map(|name| cli.find_subcommand(name))
         {
-            let (name, about) = (command.get_name(), command.get_about());
+            let name = command.get_name();
+            let about = command.get_about();
             let about = about.map(text).unwrap_or_default();
             template += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
         }
@@ -89,7 +91,8 @@ fn shortened_option(option: Arg) -> Arg {
         return option;
     };
     let is_common = COMMON_OPTIONS.split(' ').any(|common| common == name);
-    let (long, mut short) = (option.get_long_help().unwrap_or(help).clone(), text(help));
+    let long = option.get_long_help().unwrap_or(help).clone();
+    let mut short = text(help);
     short.truncate(
         short
             .find(". ")
@@ -138,7 +141,8 @@ mod tests {
 
     #[test]
     fn every_example_that_starts_a_node_uses_auto() {
-        let (cli, mut checked) = (command(), 0);
+        let cli = command();
+        let mut checked = 0;
         for command in cli.get_subcommands().chain([&cli]) {
             let notes = command
                 .get_after_long_help()

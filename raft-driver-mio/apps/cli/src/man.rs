@@ -45,10 +45,8 @@ pub(crate) fn man(args: ManArgs, cli: Command) -> ExitCode {
             pages.try_for_each(|(name, text)| {
                 let path = dir.join(name);
                 let named = |error| {
-                    let (path, why) = (
-                        path.display(),
-                        "pass an existing, writable directory to --out",
-                    );
+                    let path = path.display();
+                    let why = "pass an existing, writable directory to --out";
                     io::Error::other(format!("out: {path}: {error}: {why}"))
                 };
                 fs::write(&path, text).map_err(named)

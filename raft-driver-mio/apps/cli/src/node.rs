@@ -147,7 +147,8 @@ const SIGNALS: [i32; 6] = [SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2];
 
 /// Logs the state of the node. Does not wait for the node, which may hang.
 fn log_status(handle: &Handle) {
-    let (status, lease) = (handle.latest(), handle.lease());
+    let status = handle.latest();
+    let lease = handle.lease();
     info!(
         event = "status",
         node = handle.id().0,

@@ -47,7 +47,8 @@ fn error_line(runner: Runner, subcommand: &str, error: impl Display) -> String {
 /// Writes to standard error, and waits for at most [`FLUSH_TIMEOUT`]. A thread does the write, because making the descriptor non-blocking
 /// would also affect the other processes that share it.
 pub(crate) fn print_or_give_up(text: &str) {
-    let ((running, ended), copy) = (channel::<()>(), text.to_owned());
+    let (running, ended) = channel::<()>();
+    let copy = text.to_owned();
     let write = move || {
         let _ = std::io::stderr().write_all(copy.as_bytes());
         drop(running);

@@ -30,7 +30,8 @@ pub(crate) fn process_group(process: Pid) -> Option<Pid> {
 
 /// Chooses the process group that `O_ASYNC` on this file notifies, and the signal that replaces SIGIO.
 pub(crate) fn set_async_target(file: BorrowedFd<'_>, group: Pid, signal: Signal) -> io::Result<()> {
-    let (file, group) = (file.as_raw_fd(), group.as_raw_nonzero().get());
+    let file = file.as_raw_fd();
+    let group = group.as_raw_nonzero().get();
     for (command, value) in [(F_SETSIG, signal.as_raw()), (libc::F_SETOWN, -group)] {
         // SAFETY: Both commands take an `int`, access no memory, and neither open nor close a descriptor. The borrow keeps this one open.
         check(unsafe { libc::fcntl(file, command, value) })?;
@@ -45,7 +46,8 @@ impl ResumeTimer {
     pub(crate) fn new() -> io::Result<ResumeTimer> {
         // SAFETY: The struct consists of integers and raw pointers, for which zero is valid.
         let mut event: libc::sigevent = unsafe { mem::zeroed() };
-        (event.sigev_notify, event.sigev_signo) = (libc::SIGEV_SIGNAL, libc::SIGCONT);
+        event.sigev_notify = libc::SIGEV_SIGNAL;
+        event.sigev_signo = libc::SIGCONT;
         let mut id = ptr::null_mut();
         // SAFETY: Both pointers refer to local variables of the right types, and are used only during the call. With SIGEV_SIGNAL, the C
         // library starts no thread and calls no function.

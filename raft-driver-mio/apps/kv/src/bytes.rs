@@ -90,7 +90,8 @@ impl Bytes {
 
     /// Appends in place if possible. Otherwise a large string gets spare bytes, so that the time to build it grows only with its length.
     pub(crate) fn append(&mut self, more: &[u8], reuse: Reuse) {
-        let (before, length) = (self.len(), self.len() + more.len());
+        let before = self.len();
+        let length = self.len() + more.len();
         if let Repr::Shared(unused, bytes) = &mut self.0
             && let Some(free) =
                 Arc::get_mut(bytes).and_then(|buffer| buffer.get_mut(before..length))
@@ -324,9 +325,13 @@ mod tests {
 
     #[test]
     fn appending_rarely_moves_a_large_string_and_never_changes_a_clone() {
-        let (mut bytes, mut model, mut clones, mut moves) = (Bytes::default(), vec![], vec![], 0);
+        let mut bytes = Bytes::default();
+        let mut model = vec![];
+        let mut clones = vec![];
+        let mut moves = 0;
         for number in 0..10_000_u32 {
-            let (more, before) = (number.to_le_bytes().repeat(25), bytes.as_ptr());
+            let more = number.to_le_bytes().repeat(25);
+            let before = bytes.as_ptr();
             bytes.append(&more, Reuse::IfSimilar);
             model.extend(more);
             moves += usize::from(bytes.as_ptr() != before);

@@ -45,7 +45,8 @@ impl<K: Ranked, V: Clone> Map<K, V> {
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<&V> {
-        let (mut node, key) = (&self.root, key.parts());
+        let mut node = &self.root;
+        let key = key.parts();
         loop {
             match node {
                 Node::Branch(children) => node = &children[children.floor(key)].1,
@@ -59,7 +60,8 @@ impl<K: Ranked, V: Clone> Map<K, V> {
 
     /// Returns the stored key and its value. Copies the shared nodes on the path, even if the key is missing.
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<(&K::Rest, &mut V)> {
-        let (mut node, key) = (&mut self.root, key.parts());
+        let mut node = &mut self.root;
+        let key = key.parts();
         loop {
             match node {
                 Node::Branch(children) => {
@@ -77,7 +79,8 @@ impl<K: Ranked, V: Clone> Map<K, V> {
     /// For each of the first [`LOOKUP_BATCH`] ranks, finds an entry with that rank or a nearby one. The searches descend in lockstep, so
     /// that their cache misses overlap.
     pub(crate) fn near(&self, ranks: &[u64]) -> [Option<&(K::Rest, V)>; LOOKUP_BATCH] {
-        let (mut nodes, mut found) = ([&self.root; LOOKUP_BATCH], [None; LOOKUP_BATCH]);
+        let mut nodes = [&self.root; LOOKUP_BATCH];
+        let mut found = [None; LOOKUP_BATCH];
         let mut is_done = ranks.is_empty();
         while !is_done {
             // A CPU looks only some 200 instructions ahead, so the loads of all searches overlap only in a loop that does nothing else.
@@ -93,7 +96,8 @@ impl<K: Ranked, V: Clone> Map<K, V> {
                             &children[children.below(rank.saturating_add(1)).saturating_sub(1)].1
                     }
                     Node::Leaf(entries) => {
-                        (found[at], is_done) = (entries.get(entries.below(rank)), true)
+                        found[at] = entries.get(entries.below(rank));
+                        is_done = true;
                     }
                 }
             }

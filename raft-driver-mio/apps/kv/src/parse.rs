@@ -172,7 +172,10 @@ pub(crate) fn decrease(call: &Call) -> Parsed<Write> {
 
 /// `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`
 pub(crate) fn expire(call: &Call) -> Parsed<Write> {
-    let [mut nx, mut xx, mut gt, mut lt] = [false; 4];
+    let mut nx = false;
+    let mut xx = false;
+    let mut gt = false;
+    let mut lt = false;
     for position in 3..call.len() {
         match call.word(position).as_str() {
             "NX" => nx = true,
@@ -289,7 +292,9 @@ pub(crate) fn cursor(text: &[u8]) -> Parsed<u64> {
 
 pub(crate) fn scan(call: &Call) -> Parsed<Read> {
     let cursor = cursor(call.arguments.at(1))?;
-    let (mut count, mut pattern, mut has_strings) = (10, "*".into(), true);
+    let mut count = 10;
+    let mut pattern = "*".into();
+    let mut has_strings = true;
     for position in (2..call.len()).step_by(2) {
         let has_value = position + 1 < call.len();
         match call.word(position).as_str() {

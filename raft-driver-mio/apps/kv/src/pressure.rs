@@ -97,10 +97,8 @@ impl MemoryGuard {
             Some(_) => RECOVERED_PERCENT,
             None => SHORT_PERCENT,
         };
-        let (node, free) = (
-            self.node.0,
-            (limit / 100 * percent).saturating_sub(resident),
-        );
+        let node = self.node.0;
+        let free = (limit / 100 * percent).saturating_sub(resident);
         if free > 0 {
             if self.severity.take().is_some() {
                 info!(target: TARGET, event = "memory_recovered", node, resident, limit);

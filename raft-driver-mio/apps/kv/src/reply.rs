@@ -131,7 +131,8 @@ fn write_number(output: &mut Vec<u8>, kind: u8, number: i64) {
     if number < 0 {
         output.push(b'-');
     }
-    let (begin, mut rest) = (output.len(), number.unsigned_abs());
+    let begin = output.len();
+    let mut rest = number.unsigned_abs();
     while rest > 0 || output.len() == begin {
         output.push(b'0' + (rest % 10) as u8);
         rest /= 10;

@@ -211,9 +211,12 @@ impl Shared {
         limits: &Limits,
         now: &Now,
     ) -> Vec<(&'static str, &'static str, u64)> {
-        let (counters, load) = (&self.counters, *lock(&self.load));
-        let (uptime, (keys, replies)) = (self.time(now).as_secs(), store.memory());
-        let (scripts, limit) = (self.scripts(), limits.memory.min(self.capacity(store)));
+        let counters = &self.counters;
+        let load = *lock(&self.load);
+        let uptime = self.time(now).as_secs();
+        let (keys, replies) = store.memory();
+        let scripts = self.scripts();
+        let limit = limits.memory.min(self.capacity(store));
         vec![
             ("Server", "uptime_in_seconds", uptime),
             ("Server", "uptime_in_days", uptime / 86_400),

@@ -30,7 +30,8 @@ impl Spec {
 
     pub(crate) fn has_key_at(&self, position: usize) -> bool {
         let (first, last, step) = self.keys;
-        let (first, step) = (first as usize, step.max(1) as usize);
+        let first = first as usize;
+        let step = step.max(1) as usize;
         let is_behind = last >= 0 && position > last as usize;
         first > 0 && position >= first && !is_behind && (position - first).is_multiple_of(step)
     }
@@ -202,7 +203,8 @@ pub(crate) fn find(name: &[u8]) -> Option<&'static Spec> {
 
 /// Packs the first 16 letters of a name, in lower case, into a number that sorts like the name.
 const fn code(name: &[u8]) -> u128 {
-    let (mut code, mut at) = (0, 0);
+    let mut code = 0;
+    let mut at = 0;
     while at < name.len() && at < 16 {
         code |= (name[at].to_ascii_lowercase() as u128) << (120 - 8 * at);
         at += 1;

@@ -52,7 +52,8 @@ impl StateMachine for Echo {
 
 /// A request may gain fields, which older members skip. Its three released fields keep their bytes.
 fn assert_same_fields(request: &[u8], entry: &[u8]) {
-    let (request, mut entry) = (text(request), text(entry));
+    let request = text(request);
+    let mut entry = text(entry);
     for name in [r"\xa8commands", r"\xa8answered", r"\xa4from"] {
         let field = entry.split_off(entry.find(name).expect("a field"));
         assert!(
@@ -65,7 +66,8 @@ fn assert_same_fields(request: &[u8], entry: &[u8]) {
 #[test]
 fn golden_entries() {
     let mut replica = Replica::open(Echo).expect("a replica");
-    let (mut session, mut compared) = (None, 0);
+    let mut session = None;
+    let mut compared = 0;
     for (position, entry) in entries("log/1/log/0000000001") {
         let outcomes = replica.apply(position, &entry).expect("a readable entry");
         match &outcomes[..] {

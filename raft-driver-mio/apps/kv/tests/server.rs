@@ -85,7 +85,8 @@ fn a_store_has_several_servers_and_outlives_each() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         serve(listener, store.clone(), Settings::default()).expect("a server")
     };
-    let (first, second) = (start(), start());
+    let first = start();
+    let second = start();
     assert_eq!(connect(&first).ask("INCR a"), ":1");
     assert_eq!(connect(&second).ask("INCR a"), ":2");
     drop(first);
@@ -340,7 +341,8 @@ fn debug_output_does_not_depend_on_the_password() {
     use raft_kv::Connection;
     use raft_kv::{Access, Settings};
     let [first, second] = ["secret", "hidden"].map(|password| {
-        let (mut access, mut settings) = (Access::default(), Settings::default());
+        let mut access = Access::default();
+        let mut settings = Settings::default();
         access.password = Some(password.to_owned());
         settings.password.clone_from(&access.password);
         let mut connection = Connection::new(1, settings.clone().into());

@@ -72,7 +72,8 @@ impl<P: Procedure> Db<P> {
         mut command: Command<P>,
         creates_rtree: bool,
     ) -> Result<Command<P>, Error> {
-        let (id, engine) = (self.member().id(), &self.0.engine);
+        let id = self.member().id();
+        let engine = &self.0.engine;
         let membership = || {
             let of = |log: raft_driver_mio::status::LogStatus| Membership {
                 members: Vec::from_iter(log.members.iter().map(|status| status.id)),
@@ -226,7 +227,8 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
         }
         all.push((own, self.id));
         all.sort_by_key(|(version, id)| (engine::numbers(version), *id));
-        let ((older, NodeId(first)), (newer, NodeId(last))) = (all[0], all[all.len() - 1]);
+        let (older, NodeId(first)) = all[0];
+        let (newer, NodeId(last)) = all[all.len() - 1];
         refuse(format!(
             "node {first} has SQLite {older} and node {last} has {newer}, which can store an R-tree differently, so writes are refused \
             until all members have the same: upgrade or remove node {first}, or take node {last} back"

@@ -174,8 +174,10 @@ fn watch<P: Procedure>(shared: &Weak<Shared<P>>) -> Option<()> {
     loop {
         thread::sleep(WATCH_INTERVAL);
         let db = Db(shared.upgrade()?, None);
-        let (member, own) = (db.member(), &db.0.engine.description);
-        let (status, facts) = (member.latest(), db.0.facts.get());
+        let member = db.member();
+        let own = &db.0.engine.description;
+        let status = member.latest();
+        let facts = db.0.facts.get();
         if status.stopped {
             return None;
         }

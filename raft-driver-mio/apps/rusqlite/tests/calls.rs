@@ -105,7 +105,8 @@ fn errors_say_whether_a_write_has_run() {
         .iter()
         .position(|db| Some(db.member().id()) != leader)
         .unwrap();
-    let (follower, other) = (&all[position], &all[(position + 1) % 3]);
+    let follower = &all[position];
+    let other = &all[(position + 1) % 3];
     follower.execute("SELECT 1", ()).unwrap();
     let mut write = follower.execute_async("INSERT INTO t(v) VALUES(2)", ());
     follower.member().peek(|_| {
@@ -142,7 +143,8 @@ fn a_query_blocks_neither_its_executor_nor_a_write() {
     }
     let cluster = Cluster::new();
     let db = alone(&cluster);
-    let ((begin, has_begun), (finish, may_finish)) = (mpsc::channel(), mpsc::channel());
+    let (begin, has_begun) = mpsc::channel();
+    let (finish, may_finish) = mpsc::channel();
     let query = db.read_async(move |connection| {
         begin.send(()).unwrap();
         may_finish.recv().unwrap();

@@ -114,7 +114,8 @@ fn the_condition_survives_a_restart_and_ends_with_the_damage() {
         fs::read(&file).unwrap()
     };
     db.migrate(&[&schema()]).unwrap();
-    let (offset, intact) = (leaf(&file, "t"), close(db));
+    let offset = leaf(&file, "t");
+    let intact = close(db);
     zero(&file, "t");
     let db = open(cluster.alone("db"));
     db.read(|connection| rows(connection, SCAN)).unwrap_err();
@@ -131,8 +132,10 @@ fn the_condition_survives_a_restart_and_ends_with_the_damage() {
 
 #[test]
 fn a_damaged_export_is_rejected_and_replaces_nothing() {
-    let (sender, mut receiver) = (Member::new(&schema()), Member::new("CREATE TABLE mine(v)"));
-    let (before, mut export) = (receiver.fingerprint(), Vec::new());
+    let sender = Member::new(&schema());
+    let mut receiver = Member::new("CREATE TABLE mine(v)");
+    let before = receiver.fingerprint();
+    let mut export = Vec::new();
     sender.db.export().unwrap()(&mut export).unwrap();
     let changed = |offset: usize, bytes: &[u8]| {
         let mut copy = export.clone();
@@ -256,7 +259,8 @@ fn a_member_heals_from_an_intact_one_and_then_the_damaged_leader_does_in_ci() {
     let [wiped, intact, leader] = all;
     let path = |db: &Db, name| cluster.path(&format!("{}/{name}", db.member().id().0));
     let replace = |db: Db, lost| {
-        let (id, lost) = (db.member().id().0, path(&db, lost));
+        let id = db.member().id().0;
+        let lost = path(&db, lost);
         stop(db);
         until(|| fs::remove_dir_all(&lost).is_ok());
         let db = open(cluster.settings(id));
@@ -311,7 +315,8 @@ const COVERED: &str = "CREATE TABLE pairs(a, b, PRIMARY KEY(a, b)) WITHOUT ROWID
 
 /// Replaces the first occurrence of some bytes in the last leaf of a table or an index.
 fn edit(file: &Path, name: &str, old: &[u8], new: &[u8]) {
-    let (offset, mut bytes) = (leaf(file, name), fs::read(file).unwrap());
+    let offset = leaf(file, name);
+    let mut bytes = fs::read(file).unwrap();
     let page = &mut bytes[offset..][..4096];
     let at = page
         .windows(old.len())
@@ -333,7 +338,8 @@ fn an_index_hides_no_changed_row_from_a_comparison() {
         let intact = 14233386533808312131;
         assert_eq!(member.fingerprint(), intact);
         drop(member.db);
-        let (file, new) = (member.dir.path().join("0.sqlite"), value.replace('1', "0"));
+        let file = member.dir.path().join("0.sqlite");
+        let new = value.replace('1', "0");
         edit(&file, table, value.as_bytes(), new.as_bytes());
         let db = Sqlite::<App>::open(member.dir.path()).unwrap();
         assert_ne!(db.fingerprint().unwrap(), Some(intact), "{table}");
@@ -363,7 +369,8 @@ fn with_finding(dir: &Path) -> (Sqlite<App>, PathBuf) {
     );
     drop(Sqlite::<App>::for_test(dir, &[&script]).unwrap());
     zero(&dir.join("0.sqlite"), "t");
-    let (db, mark) = (Sqlite::open(dir).unwrap(), dir.join("0.sqlite-damaged"));
+    let db = Sqlite::open(dir).unwrap();
+    let mark = dir.join("0.sqlite-damaged");
     db.fingerprint().unwrap_err();
     until(|| mark.exists());
     (db, mark)
@@ -373,7 +380,8 @@ fn with_finding(dir: &Path) -> (Sqlite<App>, PathBuf) {
 fn only_a_check_that_began_after_a_finding_clears_it() {
     let dir = tempfile::tempdir().unwrap();
     let (mut db, mark) = with_finding(dir.path());
-    let (file, page) = (dir.path().join("0.sqlite"), dir.path().join("page"));
+    let file = dir.path().join("0.sqlite");
+    let page = dir.path().join("page");
     // A check that passes the page before it is damaged has the same result as one that finds it repaired.
     let earlier = db.pin_fingerprint().unwrap().unwrap();
     db.fingerprint().unwrap_err();

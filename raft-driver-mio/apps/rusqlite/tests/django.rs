@@ -50,7 +50,8 @@ fn the_migrations_of_django_give_the_same_database_as_plain_sqlite_in_ci() {
         return testkit::skip::skip("`pip install django`");
     };
     assert!(migrations.len() >= 15, "{migrations:?}");
-    let (mut batched, mut restarted) = (Member::new(""), Member::new(""));
+    let mut batched = Member::new("");
+    let mut restarted = Member::new("");
     // Django runs its migrations without foreign keys.
     let plain = Connection::open_in_memory().unwrap();
     plain.execute_batch("PRAGMA foreign_keys = OFF").unwrap();

@@ -100,7 +100,8 @@ fn a_write_that_meets_a_damaged_page_stops_its_member() {
     ]
     .map(|sql| intact.query(sql).unwrap().parse::<usize>().unwrap());
     // An export is the file without a write-ahead log, which would have an intact copy of the page.
-    let (mut file, dir) = (Vec::new(), TempDir::new().unwrap());
+    let mut file = Vec::new();
+    let dir = TempDir::new().unwrap();
     intact.db.export().unwrap()(&mut file).unwrap();
     file[(page - 1) * size..][..size].fill(0);
     fs::write(dir.path().join("0.sqlite"), file).unwrap();

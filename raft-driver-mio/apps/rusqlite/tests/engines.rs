@@ -130,7 +130,8 @@ fn a_write_during_an_upgrade_is_found_without_being_asked() {
     );
 
     until(|| third.read(|_| Ok(())).is_err());
-    let (error, file) = (third.backup(cluster.path("backup")), cluster.path("forced"));
+    let error = third.backup(cluster.path("backup"));
+    let file = cluster.path("forced");
     assert!(error.unwrap_err().to_string().contains("force a backup"));
     third.force_backup(&file).unwrap();
     assert!(file.exists());

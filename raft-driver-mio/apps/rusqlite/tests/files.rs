@@ -36,7 +36,8 @@ fn an_existing_file_and_then_a_backup_start_a_cluster() {
     "CREATE TABLE a AS SELECT '' AS doc; ALTER TABLE a ADD x TEXT AS (doc ->> 'x');
         CREATE TABLE b(doc); CREATE INDEX i ON b(json_array(doc)); INSERT INTO b VALUES(json('[1]'))"];
     let cluster = Cluster::new();
-    let (file, backup) = (cluster.path("app.db"), cluster.path("backup.db"));
+    let file = cluster.path("app.db");
+    let backup = cluster.path("backup.db");
     write(
         &file,
         "CREATE TABLE notes(body); CREATE VIRTUAL TABLE search USING fts5(body, content = notes);
@@ -102,10 +103,8 @@ fn an_existing_file_and_then_a_backup_start_a_cluster() {
 fn a_backup_of_the_member_starts_a_cluster_unless_it_is_damaged() {
     const MIGRATIONS: &[&str] = &["CREATE TABLE t(v); INSERT INTO t VALUES(zeroblob(200000))"];
     let cluster = Cluster::new();
-    let (old, file) = (
-        Db::open(cluster.alone("old")).unwrap(),
-        cluster.path("backup"),
-    );
+    let old = Db::open(cluster.alone("old")).unwrap();
+    let file = cluster.path("backup");
     old.migrate(MIGRATIONS).unwrap();
     old.member().backup(&file).unwrap();
     stop(old);
@@ -267,12 +266,11 @@ fn a_start_and_an_import_delete_only_their_own_files() {
 
 #[test]
 fn an_export_keeps_its_state_while_writes_and_checkpoints_continue() {
-    let (mut member, mut receiver) = (
-        Member::new("CREATE TABLE t(id INTEGER PRIMARY KEY, v)"),
-        Member::new(""),
-    );
+    let mut member = Member::new("CREATE TABLE t(id INTEGER PRIMARY KEY, v)");
+    let mut receiver = Member::new("");
     let other = Connection::open(member.dir.path().join("0.sqlite")).unwrap();
-    let (mut dice, mut older_reader) = (Dice::new(1), None);
+    let mut dice = Dice::new(1);
+    let mut older_reader = None;
     let mut churn = |member: &mut Member| {
         for _ in 0..dice.below(6) {
             let insert = format!(
@@ -297,10 +295,8 @@ fn an_export_keeps_its_state_while_writes_and_checkpoints_continue() {
     };
     for _ in 0..60 {
         churn(&mut member);
-        let (fingerprint, export) = (
-            member.db.fingerprint().unwrap(),
-            member.db.export().unwrap(),
-        );
+        let fingerprint = member.db.fingerprint().unwrap();
+        let export = member.db.export().unwrap();
         churn(&mut member);
         let mut bytes = Vec::new();
         thread::scope(|scope| {

@@ -151,7 +151,8 @@ fn members_share_a_key_and_follow_the_rows_of_each_other() -> Result<(), Error> 
     first.migrate(&[MIGRATIONS, &[SECRETS]].concat())?;
     assert_eq!(cookie_key(&second)?, cookie_key(&third)?[..64]);
 
-    let ((sender, items), db) = (mpsc::channel(), third.clone());
+    let (sender, items) = mpsc::channel();
+    let db = third.clone();
     let follower = thread::spawn(move || follow(&db, &mut 0, |row| sender.send(row).unwrap()));
     for (db, item, count) in [
         (&first, "tea", 1),

@@ -43,10 +43,8 @@ pub(crate) fn enter_container() -> Option<PathBuf> {
         ]);
         command
     };
-    let (root, test) = (
-        tempfile::tempdir().unwrap(),
-        thread::current().name().unwrap().to_owned(),
-    );
+    let root = tempfile::tempdir().unwrap();
+    let test = thread::current().name().unwrap().to_owned();
     if !unshare()
         .arg("true")
         .status()

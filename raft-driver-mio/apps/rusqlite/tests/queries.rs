@@ -35,8 +35,10 @@ fn dropping_a_query_interrupts_only_its_own_sql() {
     .into_iter()
     .enumerate()
     {
-        let ((started, has_started), (dropped, is_dropped)) = (channel(), channel());
-        let ((ended, result), sql) = (channel(), long.clone());
+        let (started, has_started) = channel();
+        let (dropped, is_dropped) = channel();
+        let (ended, result) = channel();
+        let sql = long.clone();
         let look = move |db: &Connection| {
             let pause = |now| {
                 if now == moment {
@@ -44,7 +46,8 @@ fn dropping_a_query_interrupts_only_its_own_sql() {
                     is_dropped.recv().unwrap()
                 }
             };
-            let (mut short, mut long) = (db.prepare("VALUES(1), (2)")?, db.prepare(&sql)?);
+            let mut short = db.prepare("VALUES(1), (2)")?;
+            let mut long = db.prepare(&sql)?;
             let mut two = short.raw_query();
             two.next()?;
             pause(0);

@@ -67,7 +67,8 @@ const REFUSED_IN_WRITES: &[(&str, &str)] = &[
 
 /// After each failure, the batch around it is as if it had never run.
 fn assert_all_refused(cases: &[(&str, &str)], command: fn(&str) -> Command<App>) {
-    let (mut member, mut untouched) = (Member::new(SCHEMA), Member::new(SCHEMA));
+    let mut member = Member::new(SCHEMA);
+    let mut untouched = Member::new(SCHEMA);
     for (sql, reason) in cases {
         println!("{sql:.200}");
         for _ in 0..2 {
@@ -215,10 +216,8 @@ fn a_migration_cannot_leave_an_unsafe_schema() {
 fn an_index_that_sqlite_gets_wrong_stops_no_member() {
     let mut member =
         Member::new("CREATE TABLE t(a, b); CREATE INDEX i ON t(b) WHERE json_quote(a) != a");
-    let (insert, delete) = (
-        "INSERT INTO t VALUES(json('[1]'), 1)",
-        "DELETE FROM t WHERE b",
-    );
+    let insert = "INSERT INTO t VALUES(json('[1]'), 1)";
+    let delete = "DELETE FROM t WHERE b";
     member.execute(insert).unwrap();
     assert_eq!(member.execute(delete).unwrap(), "1:");
     // Undoing this repeats both.
@@ -248,7 +247,8 @@ fn a_search_index_is_the_same_after_a_restart() {
         "INSERT INTO f(f) VALUES('delete-all')",
     ];
     for length in 3..=4 {
-        let (mut batched, mut restarted) = (Member::new(""), Member::new(""));
+        let mut batched = Member::new("");
+        let mut restarted = Member::new("");
         batched.migrate(schema).unwrap();
         restarted.migrate(schema).unwrap();
         let mut running = Member::new("");

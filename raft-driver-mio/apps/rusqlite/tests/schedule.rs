@@ -22,7 +22,9 @@ fn with_wal(wal: u64) -> Sizes {
 
 /// Writes 8 MiB a second for a minute, beside reads that each outlast every wait. Returns how long the writes have waited each time.
 fn waits_beside_reads_of(seconds: u64, initial_wal: u64) -> Vec<Duration> {
-    let (mut schedule, mut now, mut waits) = (Schedule::default(), Duration::ZERO, Vec::new());
+    let mut schedule = Schedule::default();
+    let mut now = Duration::ZERO;
+    let mut waits = Vec::new();
     for round in 0..60 {
         let sizes = with_wal(initial_wal + round * 8 * MIB);
         schedule.checkpointed(now, now.as_secs() / seconds, sizes.wal);
@@ -106,17 +108,23 @@ struct Outcome {
 /// Each thread repeats a read, and is given as the end of its first one and the duration of each, in tenths of a second.
 fn beside(threads: &[(u64, u64)], mebibytes_a_second: u64, is_cancelled: bool) -> Outcome {
     let time = |tenths| Duration::from_millis(100 * tenths);
-    let (mut schedule, mut outcome) = (Schedule::default(), Outcome::default());
+    let mut schedule = Schedule::default();
+    let mut outcome = Outcome::default();
     // The start, the end and the duration of each thread's current read.
     let mut reads = Vec::from_iter(threads.iter().map(|&(end, length)| (0, end, length)));
-    let (mut now, mut wal, mut ended) = (0, 0, Vec::new());
+    let mut now = 0;
+    let mut wal = 0;
+    let mut ended = Vec::new();
     while now < 3000 {
-        (now, wal) = (now + 1, wal + mebibytes_a_second * MIB / 10);
+        now += 1;
+        wal += mebibytes_a_second * MIB / 10;
         outcome.peak = outcome.peak.max(wal / MIB);
-        let (sizes, mut waiting) = (with_wal(wal), Vec::new());
+        let sizes = with_wal(wal);
+        let mut waiting = Vec::new();
         for (thread, read) in reads.iter_mut().enumerate().filter(|read| read.1.1 <= now) {
             if time(read.2) >= source::MAX_WAIT {
-                let (began, waits) = (time(read.0), !is_cancelled && sizes.delays_long_read());
+                let began = time(read.0);
+                let waits = !is_cancelled && sizes.delays_long_read();
                 ended.push(LongRead { began, waits });
                 waiting.extend(waits.then_some(thread));
             }
@@ -138,7 +146,8 @@ fn beside(threads: &[(u64, u64)], mebibytes_a_second: u64, is_cancelled: bool) -
         let needed = running().map(|read| read.1.1 - now).max().unwrap_or(0);
         match schedule.wait(time(now), &sizes) {
             Some(wait) if time(needed) <= wait => {
-                (now, wal) = (now + needed, 0);
+                now += needed;
+                wal = 0;
                 schedule.started_over();
                 outcome.has_warned |= outcome.warnings.drain(..).count() > 0;
             }
@@ -205,7 +214,8 @@ fn long_reads_without_a_gap_stall_the_calls_once_and_cause_one_warning() {
 
 #[test]
 fn the_limit_holds_again_as_soon_as_the_wal_has_started_over_after_a_backup() {
-    let (mut schedule, sizes) = (Schedule::default(), with_wal(64 * MIB));
+    let mut schedule = Schedule::default();
+    let sizes = with_wal(64 * MIB);
     schedule.waited_in_vain(2 * SECOND, &sizes, 2 * SECOND);
     assert!(!schedule.enforces_limit(3 * SECOND, &sizes));
     schedule.started_over();
@@ -237,7 +247,8 @@ fn beside_a_long_read_only_a_debt_is_returned_and_only_on_an_ample_disk() {
     schedule.checkpointed(Duration::ZERO, 0, MIB);
     schedule.checkpointed(3 * SECOND, 0, MIB);
     let vacuum = |debt, free| {
-        let (unused, debt) = (30 * MIB, debt * MIB);
+        let unused = 30 * MIB;
+        let debt = debt * MIB;
         schedule.vacuum(&Sizes {
             unused,
             debt,

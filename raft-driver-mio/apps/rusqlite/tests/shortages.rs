@@ -21,7 +21,8 @@ fn enter_process(prepare: fn(&mut process::Command, &Path)) -> bool {
     if env::var_os(CHILD).is_some() {
         return true;
     }
-    let (dir, test) = (tempfile::tempdir().unwrap(), thread::current());
+    let dir = tempfile::tempdir().unwrap();
+    let test = thread::current();
     let mut child = testkit::child_test(test.name().unwrap());
     child
         .env(CHILD, "")

@@ -55,7 +55,8 @@ fn the_wal_is_bounded_beside_overlapping_queries_in_ci() {
     let Some(root) = enter_container() else {
         return;
     };
-    let (db, is_over) = (&start(&root, 1), &AtomicBool::new(false));
+    let db = &start(&root, 1);
+    let is_over = &AtomicBool::new(false);
     let sizes: Result<Vec<_>, _> = thread::scope(|scope| {
         for millis in [310, 430, 590, 670, 730] {
             let query = move || {

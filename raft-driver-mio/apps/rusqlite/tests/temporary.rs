@@ -15,7 +15,8 @@ fn each_database_has_its_own_directory_until_its_last_clone_is_dropped() {
         let file = db
             .read(|connection| Ok(PathBuf::from(connection.path().unwrap())))
             .unwrap();
-        let (dir, clone) = (file.ancestors().nth(2).unwrap(), db.clone());
+        let dir = file.ancestors().nth(2).unwrap();
+        let clone = db.clone();
         drop(db);
         clone.execute("INSERT INTO t VALUES(1)", ()).unwrap();
         assert_eq!(

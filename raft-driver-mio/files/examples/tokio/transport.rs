@@ -132,7 +132,8 @@ impl Transport {
         let connect = || {
             let (queue, items) = mpsc::unbounded_channel();
             let greeting = format!("{} {to} {}", self.context.id, self.address);
-            let (context, peer) = (self.context.clone(), peer.clone());
+            let context = self.context.clone();
+            let peer = peer.clone();
             let task = tokio::spawn(async move {
                 _ = context.write(&peer, greeting, items).await;
                 sleep(RETRY_PAUSE).await;
@@ -272,7 +273,8 @@ impl Context {
         if length > self.largest_packet {
             return Err("the packet is too large".into());
         }
-        let (mut bytes, mut filled) = (vec![0; length], 0);
+        let mut bytes = vec![0; length];
+        let mut filled = 0;
         loop {
             if filled < length {
                 match timeout(TIMEOUT, stream.read(&mut bytes[filled..])).await?? {

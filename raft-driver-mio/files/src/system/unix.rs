@@ -189,10 +189,8 @@ fn change_owner(path: &Path, user: Uid, group: Gid) -> io::Result<()> {
     let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let folder = open(super::parent(path), flags, Mode::empty())?;
-    let (around, file) = (
-        fstat(&folder)?,
-        statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW)?,
-    );
+    let around = fstat(&folder)?;
+    let file = statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW)?;
     let is_shared = Mode::from_raw_mode(around.st_mode).intersects(Mode::WGRP | Mode::WOTH);
     let has_one_name = file.st_nlink == 1 || FileType::from_raw_mode(file.st_mode).is_dir();
     if (around.st_uid == user.as_raw() || is_shared) && file.st_uid == 0 && has_one_name {

@@ -122,7 +122,10 @@ pub(crate) fn write_at(file: &File, mut offset: u64, mut bytes: &[u8]) -> io::Re
     while !bytes.is_empty() {
         match file.seek_write(bytes, offset)? {
             0 => return Err(ErrorKind::WriteZero.into()),
-            length => (offset, bytes) = (offset + length as u64, &bytes[length..]),
+            length => {
+                offset += length as u64;
+                bytes = &bytes[length..];
+            }
         }
     }
     Ok(())

@@ -121,7 +121,8 @@ fn frames_arrive_whole_and_in_order() {
 fn speed_of_a_bulk_transfer_and_of_heartbeats_beside_it() {
     let [mut leader, mut follower] = connected();
     let done = AtomicBool::new(false);
-    let (began, processor) = (Instant::now(), processor_seconds());
+    let began = Instant::now();
+    let processor = processor_seconds();
     let (sent, mut delays) = thread::scope(|scope| {
         scope.spawn(|| follow(&mut follower, &done));
         lead(&mut leader, &done)
@@ -153,7 +154,9 @@ fn speed_of_a_bulk_transfer_and_of_heartbeats_beside_it() {
 /// Sends the bulk data along with heartbeats. Returns the number of heartbeats, and the round-trip time of each response.
 fn lead(node: &mut Node, done: &AtomicBool) -> (usize, Vec<Duration>) {
     let piece = Bytes::from(vec![7; 1 << 18]);
-    let (mut left, mut sent, mut delays) = (BYTES, Vec::<Instant>::new(), Vec::new());
+    let mut left = BYTES;
+    let mut sent = Vec::<Instant>::new();
+    let mut delays = Vec::new();
     node.network.send(B, Packet::BulkBegan(Bytes::new()));
     while !done.load(Ordering::Relaxed) {
         if sent.last().is_none_or(|at| at.elapsed() >= HEARTBEAT) {

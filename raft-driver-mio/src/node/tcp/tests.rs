@@ -25,11 +25,10 @@ enum End {
 }
 
 fn network(poll: &Poll) -> Network {
-    let (id, any) = (NodeId(1), "127.0.0.1:0".parse().unwrap());
-    let (socket, listener) = (
-        UdpSocket::bind(any).unwrap(),
-        TcpListener::bind(any).unwrap(),
-    );
+    let id = NodeId(1);
+    let any = "127.0.0.1:0".parse().unwrap();
+    let socket = UdpSocket::bind(any).unwrap();
+    let listener = TcpListener::bind(any).unwrap();
     let identity = Identity::new("test", id, Membership::new(&[id]).unwrap());
     let config = Config::new(id, Options::default()).unwrap();
     let listen = socket.local_addr().unwrap();
@@ -49,7 +48,8 @@ fn advance_to(end: End, tcp: &mut Tcp, poll: &mut Poll) {
         End::Silent => pending(tcp).unwrap().began -= UNREACHABLE_AFTER,
         End::Cancelled => pending(tcp).unwrap().began += TEST_TIMEOUT,
         End::Established => {
-            let (mut events, deadline) = (Events::with_capacity(8), now() + TEST_TIMEOUT);
+            let mut events = Events::with_capacity(8);
+            let deadline = now() + TEST_TIMEOUT;
             while pending(tcp).is_some() {
                 assert!(now() < deadline, "no connection");
                 poll.poll(&mut events, Some(TEST_TIMEOUT)).unwrap();
@@ -75,7 +75,8 @@ fn the_end_of_an_attempt_decides_the_source_of_the_next_one() {
         (&[Established, Silent], true),
     ] {
         let peer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let (to, mut poll) = (peer.local_addr().unwrap(), Poll::new().unwrap());
+        let to = peer.local_addr().unwrap();
+        let mut poll = Poll::new().unwrap();
         let mut network = network(&poll);
         // Only an endpoint can make an id.
         let id = network.endpoint.accepted(now(), to);

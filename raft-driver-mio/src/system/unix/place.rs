@@ -54,7 +54,8 @@ fn pointer_to(dir: &Path, socket: &Path) -> io::Result<Vec<u8>> {
     if !found.file_type().is_socket() {
         return Err(ErrorKind::InvalidData.into());
     }
-    let (dir, owner) = (dir.canonicalize()?, found.uid().to_string());
+    let dir = dir.canonicalize()?;
+    let owner = found.uid().to_string();
     let parts = [dir.as_os_str(), socket.as_os_str(), owner.as_ref()];
     Ok(parts.map(|part| [part.as_bytes(), &[0]].concat()).concat())
 }
@@ -75,7 +76,8 @@ pub(crate) fn bind(dir: &Path, owner: Owner) -> io::Result<UnixListener> {
 
 /// Binds in a private folder, so that no other user can connect before the mode is set.
 fn bind_in(dir: &Path, owner: Owner) -> io::Result<UnixListener> {
-    let (private, unready) = (dir.join("control"), dir.join("control/sock"));
+    let private = dir.join("control");
+    let unready = dir.join("control/sock");
     let clean = || (fs::remove_file(&unready), fs::remove_dir(&private));
     let _ = clean();
     DirBuilder::new().mode(0o700).create(&private)?;
@@ -96,7 +98,8 @@ fn bind_elsewhere(dir: &Path, place: &Path, owner: Owner) -> io::Result<UnixList
     getrandom::fill(&mut random)?;
     let name = format!("{FOLDER_PREFIX}{:016x}", u64::from_le_bytes(random));
     let folder = std::path::absolute(place)?.join(name);
-    let (socket, pointer) = (folder.join(SOCKET_NAME), dir.join(POINTER_NAME));
+    let socket = folder.join(SOCKET_NAME);
+    let pointer = dir.join(POINTER_NAME);
     DirBuilder::new().mode(0o700).create(&folder)?;
     owner.give(&folder);
     // Without a rename, programs that clean temporary folders see that the socket is in use.

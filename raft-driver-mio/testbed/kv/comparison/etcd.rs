@@ -123,7 +123,8 @@ impl Protocol for Client {
     }
 
     fn answers(&mut self, input: &mut Vec<u8>, output: &mut Vec<u8>) -> Result<usize> {
-        let (mut rest, mut count) = (&input[..], 0);
+        let mut rest = &input[..];
+        let mut count = 0;
         while let Some((head, tail)) = rest.split_first_chunk::<9>() {
             let [high, middle, low, kind, flags, stream @ ..] = *head;
             let length = u32::from_be_bytes([0, high, middle, low]);

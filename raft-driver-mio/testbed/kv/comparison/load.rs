@@ -96,8 +96,11 @@ impl Load {
         clients: &mut [Connection<P>],
         until: Until,
     ) -> Result<Measured> {
-        let (mut events, mut buffer) = (Events::with_capacity(1024), vec![0; 1 << 16]);
-        let (began, mut sent, mut times) = (Instant::now(), 0, Vec::new());
+        let mut events = Events::with_capacity(1024);
+        let mut buffer = vec![0; 1 << 16];
+        let began = Instant::now();
+        let mut sent = 0;
+        let mut times = Vec::new();
         for client in clients.iter_mut() {
             client.request(&mut sent, self.batch);
             client.flush()?;
@@ -164,7 +167,8 @@ impl<P: Protocol> Connection<P> {
             *sent += 1;
         }
         self.protocol.end_batch(batch, &mut self.output);
-        (self.unanswered, self.asked) = (batch, Instant::now());
+        self.unanswered = batch;
+        self.asked = Instant::now();
     }
 
     /// A batch always fits into the socket's buffer.

@@ -91,7 +91,8 @@ impl Protocol for Waiting {
 
 /// A section of `INFO`. For the store this is a linearizable read.
 pub(crate) fn info(address: SocketAddr, section: &str) -> Result<String> {
-    let (mut socket, mut answer) = (TcpStream::connect(address)?, String::new());
+    let mut socket = TcpStream::connect(address)?;
+    let mut answer = String::new();
     socket.set_read_timeout(Some(Duration::from_secs(60)))?;
     socket.write_all(format!("INFO {section}\r\nQUIT\r\n").as_bytes())?;
     socket.read_to_string(&mut answer)?;

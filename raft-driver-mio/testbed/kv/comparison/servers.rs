@@ -40,7 +40,8 @@ impl Servers {
         let first = servers.for_clients(1);
         for id in 1..=count {
             fs::create_dir(servers.folder(id))?;
-            let (ip, port) = (servers.for_clients(id).ip(), first.port());
+            let ip = servers.for_clients(id).ip();
+            let port = first.port();
             let mut options = format!(
                 "--bind {ip} --port {port} --dir {id} --appendonly yes --appendfsync always"
             );
@@ -65,7 +66,8 @@ impl Servers {
             .status()
             .map_err(|error| format!("{program}: {error}"))?;
         for id in MEMBERS {
-            let (listen, kv) = (servers.for_peers(id), servers.for_clients(id));
+            let listen = servers.for_peers(id);
+            let kv = servers.for_clients(id);
             let mut options = format!(
                 "node --init --id {id} --listen {listen} --kv {kv} --insecure --key-file key --state-dir {id}"
             );
@@ -94,7 +96,8 @@ impl Servers {
             .map(|id| format!("{id}=http://{}", servers.for_peers(id)))
             .join(",");
         for id in MEMBERS {
-            let (peers, clients) = (servers.for_peers(id), servers.for_clients(id));
+            let peers = servers.for_peers(id);
+            let clients = servers.for_clients(id);
             let options = format!(
                 "--name {id} --data-dir {id} --initial-cluster {cluster} --logger zap --log-level error \
                  --listen-client-urls http://{clients} --advertise-client-urls http://{clients} \
@@ -147,7 +150,8 @@ impl Servers {
 
     /// Kills a member of the store and starts it again. Returns the time until it serves a read.
     pub(crate) fn restart(&mut self, id: u8) -> Result<Duration> {
-        let (began, place) = (Instant::now(), usize::from(id) - 1);
+        let began = Instant::now();
+        let place = usize::from(id) - 1;
         self.processes[place].kill()?;
         self.processes[place].wait()?;
         let (program, arguments) = &self.commands[place];

@@ -29,7 +29,8 @@ pub(crate) fn measure(
     cell: Cell,
 ) -> Result<()> {
     let mut servers = Servers::raft(program)?;
-    let (leader, follower) = (servers.leader, servers.follower());
+    let leader = servers.leader;
+    let follower = servers.follower();
     Load::FILL.run::<Client>(servers.for_clients(leader), keys, Until::Sent(keys))?;
     servers.settle();
     let memory = info(servers.for_clients(leader), "memory")?;
@@ -92,7 +93,9 @@ fn overwrite(servers: &Servers, id: u8, role: &str, keys: usize, cell: Cell) -> 
     let folders = MEMBERS.map(|id| servers.folder(id));
     let (running, has_ended) = channel::<()>();
     let watcher = std::thread::spawn(move || {
-        let (mut disk, mut snapshots, mut since) = (0, Vec::<Span>::new(), Instant::now());
+        let mut disk = 0;
+        let mut snapshots = Vec::<Span>::new();
+        let mut since = Instant::now();
         while has_ended.recv_timeout(Duration::from_millis(25)) == Err(RecvTimeoutError::Timeout) {
             disk = folders
                 .iter()

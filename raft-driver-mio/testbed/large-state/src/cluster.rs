@@ -113,7 +113,8 @@ impl Cluster {
     }
 
     pub(crate) fn ask(&mut self, member: usize, order: &str) -> u64 {
-        let (member, mut reply) = (&mut self.members[member], String::new());
+        let member = &mut self.members[member];
+        let mut reply = String::new();
         writeln!(member.process.stdin.as_ref().unwrap(), "{order}").unwrap();
         member.replies.read_line(&mut reply).unwrap();
         reply
@@ -145,7 +146,8 @@ impl Cluster {
         let began = Instant::now();
         self.members[member] = self.spawn(member, schedule);
         self.ask(member, "read");
-        let (took, steady) = (began.elapsed(), self.members[member].megabytes("VmRSS"));
+        let took = began.elapsed();
+        let steady = self.members[member].megabytes("VmRSS");
         self.members[member].steady = steady;
         let files = std::fs::read_dir(self.root.path().join(format!("{member}/snapshots")))
             .unwrap()

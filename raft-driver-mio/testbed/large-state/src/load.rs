@@ -57,7 +57,8 @@ fn cpu<T>(work: impl Fn() -> T) -> f64 {
         times.split(' ').next().unwrap().parse::<f64>().unwrap() / 1e6
     };
     let once = |_| {
-        let (start, _result) = (now(), work());
+        let start = now();
+        let _result = work();
         now() - start
     };
     (0..RUNS).map(once).fold(f64::MAX, f64::min)
@@ -70,7 +71,8 @@ fn load<S: Storage + Default>(image: &[u8]) -> (f64, f64) {
         replica.restore(image).unwrap();
         replica
     };
-    let (replica, unchecked) = (decode(), cpu(decode));
+    let replica = decode();
+    let unchecked = cpu(decode);
     let check = cpu(|| assert!(replica.lost_fields(&|| Ok(Box::new(image)), &[]).is_empty()));
     (unchecked, 1.0 + check / unchecked)
 }
@@ -79,7 +81,8 @@ fn measure<T>(name: &str, data: T, form: Option<Option<u8>>)
 where
     T: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static,
 {
-    let (original, mut image) = (Replica::open(State { data, form }).unwrap(), Vec::new());
+    let original = Replica::open(State { data, form }).unwrap();
+    let mut image = Vec::new();
     original.backup(None).unwrap()(&mut image).unwrap();
     let (unchecked, ratio) = load::<State<T>>(&image);
     let (_, changed) = load::<Extended<T>>(&image);

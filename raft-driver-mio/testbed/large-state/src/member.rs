@@ -27,10 +27,8 @@ fn scramble(number: u64) -> u64 {
 
 /// Consecutive numbers have unrelated keys.
 pub(crate) fn object(number: u64, revision: u64) -> (String, Object) {
-    let (name, owner) = (
-        format!("object number {number}"),
-        format!("user-{}@example.com", number % 5_000),
-    );
+    let name = format!("object number {number}");
+    let owner = format!("user-{}@example.com", number % 5_000);
     (
         format!("{:016x}", scramble(number)),
         Object {
@@ -97,7 +95,8 @@ static WRITES: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the longest gap between two writes.
 fn write<M: Map>(node: &Replicated<State<M>>) -> Duration {
-    let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
+    let mut last = Instant::now();
+    let mut longest = Duration::ZERO;
     while IS_WRITING.load(Relaxed) {
         node.propose(Command::Update(WRITES.fetch_add(1, Relaxed)))
             .unwrap();

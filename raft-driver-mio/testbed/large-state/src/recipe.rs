@@ -29,7 +29,9 @@ fn a_persistent_map_shares_its_clones_and_has_the_snapshots_of_a_btree_map() {
     }
 
     let former = Former((0..1_000).map(|user| (user, user.to_string())).collect());
-    let (mut profiles, mut image, mut again) = (Profiles::default(), Vec::new(), Vec::new());
+    let mut profiles = Profiles::default();
+    let mut image = Vec::new();
+    let mut again = Vec::new();
     former.image().unwrap()(&mut image).unwrap();
     profiles.restore(&mut &image[..]).unwrap();
     assert_eq!(

@@ -177,7 +177,8 @@ fn holding(value: &Placed) -> Holder {
 }
 
 fn apply(replica: &mut Replica<Holder>, request: &[u8]) -> Vec<Outcome<Option<Placed>>> {
-    let (term, index) = (Term(1), LogIndex(replica.applied().index.0 + 1));
+    let term = Term(1);
+    let index = LogIndex(replica.applied().index.0 + 1);
     let stamp = Stamp {
         time: Duration::ZERO,
         seed: 0,
@@ -189,7 +190,8 @@ fn apply(replica: &mut Replica<Holder>, request: &[u8]) -> Vec<Outcome<Option<Pl
 }
 
 fn open(state: Holder) -> (Replica<Holder>, Session<Holder>) {
-    let (mut replica, mut session) = (Replica::open(state).unwrap(), Session::new(None, 1));
+    let mut replica = Replica::open(state).unwrap();
+    let mut session = Session::new(None, 1);
     let opened = apply(&mut replica, &session.request().unwrap());
     session.receive(&opened);
     (replica, session)
@@ -197,7 +199,8 @@ fn open(state: Holder) -> (Replica<Holder>, Session<Holder>) {
 
 /// Takes a snapshot and loads it, unless it is refused.
 fn restart(replica: &Replica<Holder>) -> Option<Replica<Holder>> {
-    let (mut file, mut result) = (Vec::with_capacity(10 * SIZE as usize), Ok(()));
+    let mut file = Vec::with_capacity(10 * SIZE as usize);
+    let mut result = Ok(());
     let stored = measure(|| result = replica.backup(None).unwrap()(&mut file));
     assert!(stored.bytes_max <= 2 * SIZE + BUFFERS, "{stored:?}");
     if let Err(error) = result {

@@ -83,7 +83,8 @@ async fn back_up_regularly(node: Node, folder: PathBuf) {
     loop {
         let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H%M%SZ");
         let name = format!("visits-{now}-{}.backup", node.id());
-        let (node, path) = (node.clone(), folder.join(name));
+        let node = node.clone();
+        let path = folder.join(name);
         let pause = match tokio::task::spawn_blocking(move || node.backup(path)).await {
             Ok(Ok(_)) => BACKUP_INTERVAL,
             error => {

@@ -20,7 +20,8 @@ pub struct Service {
 
 impl Service {
     pub fn new(program: &'static str) -> Service {
-        let (root, ports) = (directory(), Ports::claim());
+        let root = directory();
+        let ports = Ports::claim();
         Keyring::write_new(&root.path().join("key")).unwrap();
         Service {
             root,
@@ -48,7 +49,8 @@ impl Service {
     pub fn call(&self, id: u64, path: &str, body: &str) -> io::Result<(u16, String)> {
         let mut stream = TcpStream::connect(self.ports.address(id))?;
         stream.set_read_timeout(Some(PATIENCE))?;
-        let (method, length) = (if body.is_empty() { "GET" } else { "POST" }, body.len());
+        let method = if body.is_empty() { "GET" } else { "POST" };
+        let length = body.len();
         let request = format!("{method} {path} HTTP/1.0\r\ncontent-length: {length}\r\n\r\n{body}");
         stream.write_all(request.as_bytes())?;
         let mut response = String::new();

@@ -57,10 +57,8 @@ pub fn random() -> u64 {
 
 /// Suspends this thread until `file` is readable, or `timeout` has passed.
 pub fn sleep(file: OwnedFd, timeout: Option<Duration>) {
-    let (me, until) = (
-        shuttle::current::me(),
-        timeout.map(|timeout| now() + timeout),
-    );
+    let me = shuttle::current::me();
+    let until = timeout.map(|timeout| now() + timeout);
     with_run(|run| {
         run.sleepers
             .insert(me, (file, until.unwrap_or(Duration::MAX)))

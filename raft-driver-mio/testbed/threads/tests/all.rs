@@ -45,7 +45,8 @@ fn a_leader_reads_all_that_it_has_committed() {
     check(1_000, || {
         let cluster = Cluster::new(1);
         let nodes = cluster.start(true);
-        let (writes, reads) = (Operation::WRITES, Operation::READS);
+        let writes = Operation::WRITES;
+        let reads = Operation::READS;
         let clients = [writes, writes, reads, reads, reads, reads];
         run(&nodes, &clients, || ()).check_complete(&nodes[0]);
     });
@@ -72,7 +73,8 @@ fn a_stop_releases_every_waiter_and_loses_no_acknowledged_command() {
         let cluster = Cluster::new(1);
         let nodes = cluster.start(true);
         let node = &nodes[0];
-        let (stopped, mut changes) = (node.stopped(), node.subscribe());
+        let stopped = node.stopped();
+        let mut changes = node.subscribe();
         let waiters = [
             thread::spawn(|| shuttle::future::block_on(stopped).expect("an orderly end")),
             thread::spawn(move || while changes.wait_changed(Duration::MAX).is_some() {}),

@@ -57,7 +57,8 @@ impl Cluster {
     pub(crate) fn start(&self, is_first: bool) -> Vec<Node> {
         let all = || (1..).map(NodeId).zip(&self.sockets);
         let start = |(id, socket): (NodeId, &UdpSocket)| {
-            let (socket, dir) = (socket.try_clone().expect("a socket"), self.dir.path());
+            let socket = socket.try_clone().expect("a socket");
+            let dir = self.dir.path();
             let mut settings = Settings::new("test", id, socket, dir.join(id.to_string()));
             let peers =
                 all().map(|(id, socket)| (id, socket.local_addr().expect("an address").into()));

@@ -55,7 +55,8 @@ pub fn process<S: Texts>() {
     let Ok(role) = env::var(ROLE) else { return };
     // The test harness may have left a line unfinished.
     println!();
-    let (dir, state) = (Path::new("raft"), S::open(Path::new("db")));
+    let dir = Path::new("raft");
+    let state = S::open(Path::new("db"));
     let Ok(id) = role.parse() else {
         list::<S::State>(dir).unwrap();
         return find_bad_entry(dir, state).unwrap();

@@ -179,7 +179,8 @@ fn two_versions_side_by_side_differ_at_a_rare_branch_and_at_a_new_limit() {
 
 #[test]
 fn a_backup_must_be_forced_if_another_binary_has_applied_the_entry() {
-    let (dir, backups) = (directory(), directory());
+    let dir = directory();
+    let backups = directory();
     let [_, bad, _] = finish(&start(dir.path()), dir.path(), ["a", "", "c"]);
     let history = History::open(dir.path()).unwrap();
     let mut replay = history.replay(Notes::<FRAGILE>::default(), bad).unwrap();

@@ -69,9 +69,11 @@ fn a_backup_under_load_bootstraps_a_cluster_that_restarts_without_it() {
 
 #[test]
 fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
-    let (old, new) = (hosts(1), hosts(1));
+    let old = hosts(1);
+    let new = hosts(1);
     let folder = tempfile::tempdir().expect("a folder");
-    let (member, path) = (with_cluster_id(&old), folder.path().join("backup"));
+    let member = with_cluster_id(&old);
+    let path = folder.path().join("backup");
     member.backup(&path).expect("a backup");
     assert_eq!(member.propose("home".to_owned()), Ok(1));
     member.backup(&path).expect("it replaces the first");
@@ -135,10 +137,8 @@ fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
 #[test]
 fn each_cluster_from_one_backup_begins_above_the_terms_of_the_one_before() {
     let old = hosts(1);
-    let (member, path) = (
-        start(&old.members[0], true),
-        old.members[0].state_dir.with_file_name("backup"),
-    );
+    let member = start(&old.members[0], true);
+    let path = old.members[0].state_dir.with_file_name("backup");
     member.backup(&path).expect("a backup");
     let mut last = member.latest().term;
     for _ in 0..2 {
@@ -174,7 +174,9 @@ fn salvage_replaces_no_file_and_writes_no_backup_of_an_unused_state() {
 fn the_backup_of_a_lost_cluster_is_kept_once_and_can_be_restored() {
     let folder = tempfile::tempdir().expect("a folder");
     let [path, kept] = ["backup", "backup.kept-1"].map(|name| folder.path().join(name));
-    let (lost, empty, new) = (hosts(1), hosts(1), hosts(1));
+    let lost = hosts(1);
+    let empty = hosts(1);
+    let new = hosts(1);
     let member = with_cluster_id(&lost);
     assert_eq!(member.propose("home".to_owned()), Ok(1));
     member.backup(&path).expect("a backup");
@@ -197,7 +199,8 @@ fn the_backup_of_a_lost_cluster_is_kept_once_and_can_be_restored() {
 
 #[test]
 fn a_much_smaller_backup_keeps_the_previous_one() {
-    let (hosts, folder) = (hosts(1), tempfile::tempdir().expect("a folder"));
+    let hosts = hosts(1);
+    let folder = tempfile::tempdir().expect("a folder");
     let member = with_cluster_id(&hosts);
     let path = folder.path().join("backup");
     member.backup(&path).expect("a backup");
@@ -216,7 +219,8 @@ fn a_much_smaller_backup_keeps_the_previous_one() {
 #[test]
 #[cfg(unix)]
 fn a_backup_to_a_symbolic_link_writes_its_target_and_keeps_the_link() {
-    let (old, folder) = (hosts(1), tempfile::tempdir().expect("a folder"));
+    let old = hosts(1);
+    let folder = tempfile::tempdir().expect("a folder");
     let path = |name| folder.path().join(name);
     fs::create_dir(path("disk")).expect("a folder");
     let links = [

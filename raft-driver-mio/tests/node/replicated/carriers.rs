@@ -12,7 +12,8 @@ use crate::common::{Ports, directory};
 /// Two members replicate commands that are larger than a read. The third is down, so what they send to it bounces.
 fn replicate_large_commands(first_host: &str) {
     for carrier in [Carrier::Udp, Carrier::Tcp] {
-        let (ports, dir) = (Ports::claim(), directory());
+        let ports = Ports::claim();
+        let dir = directory();
         let address = |host: &str, id: u16| -> SocketAddr {
             format!("{host}:{}", ports.base() + id)
                 .parse()

@@ -138,7 +138,8 @@ where
     S: Storage<Command = u64, Answer = u64> + Send + Sync + 'static,
 {
     let [first, second] = [(); 2].map(|()| Cluster::bind(1, "127.0.0.1").expect("the loopback"));
-    let (mut disk, mut sum) = (Disk::default(), 0);
+    let mut disk = Disk::default();
+    let mut sum = 0;
     let mut count = |member: &Replicated<S>| {
         for _ in 0..5 {
             sum += 1;

@@ -106,7 +106,8 @@ fn the_library_has_metrics_until_the_member_stops() {
         member.id()
     );
     let value = |name: &str| {
-        let (text, start) = (member.metrics(), format!("raft_{name}{labels}"));
+        let text = member.metrics();
+        let start = format!("raft_{name}{labels}");
         text.lines()
             .find_map(|line| line.strip_prefix(&start)?.parse::<u64>().ok())
     };
@@ -140,12 +141,14 @@ fn the_library_has_metrics_until_the_member_stops() {
 #[test]
 fn the_log_is_compacted_on_demand_and_the_state_survives_a_restart() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
-    let (member, page) = (start(&cluster.members[0], true), "x".repeat(100_000));
+    let member = start(&cluster.members[0], true);
+    let page = "x".repeat(100_000);
     for _ in 0..20 {
         member.propose(page.clone()).expect("a result");
     }
     let log = || member.status().expect("it runs").log.expect("a log");
-    let (applied, before) = (member.applied(), log().bytes);
+    let applied = member.applied();
+    let before = log().bytes;
     let through = member.compact().expect("it compacts");
     assert!(through >= applied && log().snapshot == through);
     assert!(log().bytes < before / 2, "{} of {before}", log().bytes);
@@ -170,7 +173,8 @@ fn a_large_command_arrives() {
 fn a_caller_can_wait_for_the_changes_of_others() {
     let (_cluster, members) = three();
     assert_eq!(members[0].propose("home".to_owned()), Ok(1));
-    let (reader, mut seen) = (&members[1], members[1].applied());
+    let reader = &members[1];
+    let mut seen = members[1].applied();
     let _news = members[0]
         .try_propose("news".to_owned())
         .expect("free space");

@@ -50,7 +50,8 @@ where
 #[test]
 fn a_call_inside_read_works_or_names_the_mistake_while_a_command_waits() {
     let (_cluster, members) = three();
-    let (member, other) = (&members[0], &members[1]);
+    let member = &members[0];
+    let other = &members[1];
     assert_eq!(member.propose("home".to_owned()), Ok(1));
     let read = member.read(|_| {
         // Another member may be called. This one then has an entry to apply, and its writer waits for this closure.

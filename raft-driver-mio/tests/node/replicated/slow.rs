@@ -85,7 +85,8 @@ fn start(
     gate: Gate,
 ) -> (Replicated<Gated>, Sender<()>, Receiver<()>) {
     when_free(|| {
-        let ((begun, has_begun), (permit, permits)) = (channel(), channel());
+        let (begun, has_begun) = channel();
+        let (permit, permits) = channel();
         let state = Gated {
             count: 0,
             batches: Mutex::default(),

@@ -77,7 +77,8 @@ impl Side {
             Side::OneThread(tuning) => ("one thread", tuning),
             Side::AllCores(tuning) => ("all cores", tuning),
         };
-        let (call, message) = (tuning.commands_per_call, tuning.entries_per_message);
+        let call = tuning.commands_per_call;
+        let message = tuning.entries_per_message;
         format!("openraft, {threads}, {call} per call, {message} per message")
     }
 }

@@ -77,7 +77,8 @@ impl File for Content {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
-        let (mut content, end) = (self.0.lock().unwrap(), offset as usize + bytes.len());
+        let mut content = self.0.lock().unwrap();
+        let end = offset as usize + bytes.len();
         if content.len() < end {
             content.resize(end, 0);
         }

@@ -9,7 +9,8 @@ pub(crate) fn run(in_flight: u64) -> Result<Sample> {
     let started = Instant::now();
     let mut cluster = Cluster::start(|| started.elapsed())?;
     begin_turn();
-    let (began, cpu) = (Instant::now(), cpu_time());
+    let began = Instant::now();
+    let cpu = cpu_time();
     while is_running() {
         cluster.round(in_flight - cluster.in_flight())?;
     }

@@ -174,7 +174,8 @@ impl RaftStateMachine<Types> for Sum {
         meta: &SnapshotMetaOf<Types>,
         sum: u128,
     ) -> io::Result<()> {
-        (self.meta, self.sum) = (meta.clone(), sum);
+        self.meta = meta.clone();
+        self.sum = sum;
         Ok(())
     }
 
@@ -266,7 +267,8 @@ pub(crate) async fn run(in_flight: u64, tuning: Tuning) -> crate::Result<Sample>
         max_in_snapshot_log_to_keep: 20_000,
         ..Config::default()
     });
-    let (network, mut nodes) = (Network::default(), Vec::new());
+    let network = Network::default();
+    let mut nodes = Vec::new();
     for id in 0..3 {
         nodes.push(
             Raft::new(
@@ -288,8 +290,10 @@ pub(crate) async fn run(in_flight: u64, tuning: Tuning) -> crate::Result<Sample>
         .await?;
 
     begin_turn();
-    let (began, mut answered) = (Instant::now(), 0);
-    let (cpu, batch) = (cpu_time(), tuning.commands_per_call);
+    let began = Instant::now();
+    let mut answered = 0;
+    let cpu = cpu_time();
+    let batch = tuning.commands_per_call;
     let clients = (0..in_flight / batch).map(|_| tokio::spawn(client(nodes[0].clone(), batch)));
     for client in clients.collect::<Vec<_>>() {
         answered += client.await?;

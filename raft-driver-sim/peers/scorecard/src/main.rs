@@ -9,7 +9,8 @@ use raft_driver_sim::raft_core::config::Protocol;
 use theirs::Theirs;
 
 fn main() -> ExitCode {
-    let (mut sizes, mut json) = (Sizes::FULL, false);
+    let mut sizes = Sizes::FULL;
+    let mut json = false;
     for argument in std::env::args().skip(1) {
         match argument.as_str() {
             "--quick" => sizes = Sizes::QUICK,

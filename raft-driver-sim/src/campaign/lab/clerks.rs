@@ -207,7 +207,8 @@ impl<'a> Service<'a> {
             Event::Response { .. } | Event::Alarm { .. } => responses,
         };
         if !self.random.chance(conditions.loss) {
-            let [least, most] = [conditions.delay_min, conditions.delay_max];
+            let least = conditions.delay_min;
+            let most = conditions.delay_max;
             let spread = (most - least).as_nanos() as u64;
             let delay = least + Duration::from_nanos(self.random.below(spread));
             self.schedule(delay, event);

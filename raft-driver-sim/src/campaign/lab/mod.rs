@@ -91,7 +91,8 @@ pub enum Network {
 impl Network {
     /// The conditions of requests and responses.
     fn conditions(self) -> [Conditions; 2] {
-        let [least, most] = [Duration::from_micros(20), Duration::from_micros(100)];
+        let least = Duration::from_micros(20);
+        let most = Duration::from_micros(100);
         let reliable = Conditions::delay(least..=most);
         match self {
             Network::Reliable => [reliable; 2],

@@ -97,7 +97,8 @@ impl FromStr for Spans {
 
     fn from_str(text: &str) -> Result<Self, ScenarioError> {
         let (from, to) = text.split_once("..").unwrap_or((text, text));
-        let (Span(from), Span(to)) = (from.trim().parse()?, to.trim().parse()?);
+        let Span(from) = from.trim().parse()?;
+        let Span(to) = to.trim().parse()?;
         if from > to {
             return Err(ScenarioError(format!(
                 "`{text}` is not a range: put the smaller value first"

@@ -284,7 +284,8 @@ impl Search {
         plan: &'a [Injection],
         observer: Option<&'a mut dyn Observer>,
     ) -> Run<'a, S> {
-        let (setup, initial) = (self.scenario.setup(), subject.initial);
+        let setup = self.scenario.setup();
+        let initial = subject.initial;
         let open = Box::new(move |_, _, dir: &SimDir| initial(dir));
         let mut cluster = Cluster::on_disks(&setup, self.seed, open, observer)
             .expect("every scenario has a valid setup");
@@ -311,13 +312,17 @@ impl Search {
         plan: &[Injection],
         failure: Failure,
     ) -> CheckFailure {
-        let (setup, seed, mut recorder) = (self.scenario.setup(), self.seed, Recorder::default());
+        let setup = self.scenario.setup();
+        let seed = self.seed;
+        let mut recorder = Recorder::default();
         let mut run = self.start(subject, plan, Some(&mut recorder));
         run.notes = Some(Vec::new());
         // A state machine that draws random numbers may fail in another way, or not at all.
         let failure = self.play(subject, &mut run).err().unwrap_or(failure);
         run.note_members();
-        let (name, plan, mut header) = (self.scenario(), plan_text(plan), setup.header(seed));
+        let name = self.scenario();
+        let plan = plan_text(plan);
+        let mut header = setup.header(seed);
         let explanation = format!(
             "{:?} is broken at {} s in scenario {name} with plan {plan}: {}",
             failure.promise, failure.time, failure.explanation

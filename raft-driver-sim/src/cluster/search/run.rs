@@ -117,7 +117,8 @@ impl<'a, S: Storage> Run<'a, S> {
     fn take(&mut self, step: Step) -> Result<(), Failure> {
         self.note(|| format!("{step:?}"));
         let mut progress = Progress::new(self);
-        let (mut waits_since, mut acknowledged) = (self.cluster.now(), self.clients.acknowledged);
+        let mut waits_since = self.cluster.now();
+        let mut acknowledged = self.clients.acknowledged;
         while let Some(missing) = self.advance(step, &mut progress)? {
             let now = self.cluster.now();
             if std::mem::replace(&mut acknowledged, self.clients.acknowledged) != acknowledged {
@@ -158,7 +159,8 @@ impl<'a, S: Storage> Run<'a, S> {
             let observed = self.clients.observe(&mut self.cluster, node);
             observed.map_err(|(invariant, text)| self.cluster.broken(invariant, text))?;
             self.check_learners(node)?;
-            let (index, calls) = (node.0 as usize, self.cluster.disk(node).calls());
+            let index = node.0 as usize;
+            let calls = self.cluster.disk(node).calls();
             let new_calls = calls.saturating_sub(std::mem::replace(&mut self.calls[index], calls));
             if let Some(lane) = self.cluster.last_lane.filter(|_| self.has_points) {
                 self.jobs.insert((node, lane, new_calls));
@@ -230,7 +232,8 @@ impl<'a, S: Storage> Run<'a, S> {
     /// Whether a committed entry gives this node its role, and it is in contact with a leader.
     pub(super) fn is_ready(&self, node: NodeId) -> bool {
         self.cluster.member(node).is_some_and(|running| {
-            let (member, state) = (running.member(), running.member().state());
+            let member = running.member();
+            let state = running.member().state();
             state.membership().since() <= state.commit()
                 && (self.learners.contains(&node)
                     || state.membership().voters().any(|id| id == node))
@@ -318,7 +321,8 @@ impl<'a, S: Storage> Run<'a, S> {
     }
 
     fn inject(&mut self, fault: Fault) {
-        let (hosts, outages) = (&mut *self.cluster, &mut self.outages);
+        let hosts = &mut *self.cluster;
+        let outages = &mut self.outages;
         let now = hosts.now();
         match fault {
             Fault::PowerCut(nodes) => nodes.iter().for_each(|id| hosts.crash(id, Crash::PowerCut)),
@@ -377,14 +381,16 @@ impl<'a, S: Storage> Run<'a, S> {
 
 /// A turn that changes this digest, or writes to the disk, is a point.
 fn digest(member: &Member, applied: LogIndex) -> u64 {
-    let (state, view) = (member.state(), member.view());
+    let state = member.state();
+    let view = member.view();
     let LogPosition { term, index } = state.last_log();
     let election = (state.hard_state(), view.role as u8, view.leader);
     hash(&(election, term, index, state.commit(), applied))
 }
 
 fn describe(member: &Member) -> String {
-    let (view, log) = (member.view(), member.stats().log.unwrap_or_default());
+    let view = member.view();
+    let log = member.stats().log.unwrap_or_default();
     let voters: Vec<_> = member
         .state()
         .membership()

@@ -490,7 +490,8 @@ impl<S: Storage> Run<'_, S> {
 
     /// Returns the last entry of a node. Only a confirmed recovery changes its files.
     fn try_recovery(&self, node: NodeId, confirms: bool) -> Result<LogPosition, OpenError> {
-        let (disk, mut last) = (self.cluster.disk(node).clone(), LogPosition::default());
+        let disk = self.cluster.disk(node).clone();
+        let mut last = LogPosition::default();
         let random = Box::new(Random::new(node.0, Stream::Script));
         recover(Arc::new(disk), random, Duration::ZERO, |survivor| {
             last = survivor.last;

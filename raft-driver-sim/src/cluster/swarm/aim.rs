@@ -90,7 +90,8 @@ impl Run<'_> {
         turns: u32,
         time: Duration,
     ) -> Result<(), Failure> {
-        (self.aim.target, self.aim.added) = (None, 0);
+        self.aim.target = None;
+        self.aim.added = 0;
         let mut open = BTreeSet::from_iter(self.machines());
         open.retain(|node| self.exposed(*node, window).is_some());
         let mut further_turns = 0..turns;
@@ -113,7 +114,9 @@ impl Run<'_> {
     /// The member that is in the window, as far as the state of this node shows.
     fn exposed(&mut self, node: NodeId, window: Window) -> Option<NodeId> {
         let state = self.cluster.member(node)?.member().state();
-        let (term, commit, last) = (state.current_term(), state.commit(), state.last_log());
+        let term = state.current_term();
+        let commit = state.commit();
+        let last = state.last_log();
         let is_open = match (window, state.role()) {
             (Window::VoteCast, Role::Follower(_)) if state.leader().is_none() => {
                 return state.voted_for().filter(|id| *id != node);

@@ -79,10 +79,8 @@ type Broken = (Promise, String);
 
 impl Clients {
     fn client(&mut self, cluster: &Cluster<'_, AnyLedger>, node: NodeId) -> &mut Client {
-        let (client, starts) = (
-            self.by_node.entry(node).or_default(),
-            cluster.counts(node).starts,
-        );
+        let client = self.by_node.entry(node).or_default();
+        let starts = cluster.counts(node).starts;
         if client.starts != starts {
             *client = Client {
                 starts,
@@ -165,7 +163,8 @@ impl Clients {
     }
 
     pub(super) fn read(&mut self, cluster: &mut Cluster<'_, AnyLedger>, node: NodeId) {
-        let (count, token) = (self.count, cluster.begin_read(node));
+        let count = self.count;
+        let token = cluster.begin_read(node);
         self.client(cluster, node)
             .reads
             .extend(token.map(|token| (token, count)));

@@ -40,7 +40,8 @@ impl Run<'_> {
             .machines()
             .into_iter()
             .filter_map(|id| self.cluster.member(id));
-        let (mut values, mut is_reported) = (BTreeSet::new(), false);
+        let mut values = BTreeSet::new();
+        let mut is_reported = false;
         for member in members {
             values.insert(member.machine().replica().state().ledger().divergence());
             is_reported |= member
@@ -82,10 +83,8 @@ impl Run<'_> {
         let healthy = self.healthy();
         let is_suspect = |id: &NodeId| {
             let log = self.log_status(*id);
-            let (voters, faulty) = (
-                log.members.iter().filter(|status| status.votes),
-                &self.minority.faulty,
-            );
+            let voters = log.members.iter().filter(|status| status.votes);
+            let faulty = &self.minority.faulty;
             let (absent, present): (Vec<_>, Vec<_>) = voters
                 .map(|status| status.id)
                 .partition(|id| faulty.contains(id));
@@ -148,7 +147,8 @@ impl Run<'_> {
             let Some(leader) = run.leader() else {
                 return Some("there is no healthy leader".to_owned());
             };
-            let (log, healthy) = (run.log_status(leader), run.healthy());
+            let log = run.log_status(leader);
+            let healthy = run.healthy();
             let voters = log
                 .members
                 .iter()
@@ -208,7 +208,8 @@ impl Run<'_> {
 
     /// Asks until a comparison includes all healthy members. One of them may be busy with snapshots in all attempts.
     fn compare_healthy(&mut self, node: NodeId) -> Result<Comparison, Failure> {
-        let (mut token, mut latest) = (self.cluster.admin(node, Admin::Compare), None);
+        let mut token = self.cluster.admin(node, Admin::Compare);
+        let mut latest = None;
         self.wait(
             Promise::ReportsDivergence,
             COMPARISON_TIMEOUTS,

@@ -67,7 +67,8 @@ impl Run<'_> {
     /// Counts the time since the last call for the others, weighted by the share of the members that have no exemption now.
     pub(super) fn sample_coverage(&mut self) {
         let began = std::mem::replace(&mut self.sampled, self.cluster.now());
-        let (time, members) = (self.sampled.since(began), self.operator.members());
+        let time = self.sampled.since(began);
+        let members = self.operator.members();
         for invariant in CONTINUOUS {
             let checked = members.iter().filter(|id| self.is_checked(invariant, **id));
             let share: Duration = time * checked.count() as u32 / members.len().max(1) as u32;

@@ -123,7 +123,8 @@ impl Run<'_> {
             heals: true,
             ..Setup::default()
         };
-        let (seed, has_size_hint) = (self.dice.below(u32::MAX.into()), true);
+        let seed = self.dice.below(u32::MAX.into());
+        let has_size_hint = true;
         let kind = move |_| Kind::Database { has_size_hint };
         let mut other = AnyLedger::cluster(&setup, seed, kind, None).expect("a valid setup");
         let result = other.call(NodeId(0), &Write::pad(0), OTHER_CLUSTER_TIME)?;

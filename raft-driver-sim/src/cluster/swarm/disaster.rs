@@ -83,7 +83,8 @@ impl Run<'_> {
         node: NodeId,
         confirms: bool,
     ) -> Result<Option<Survivor>, OpenError> {
-        let (disk, mut found) = (self.cluster.disk(node).clone(), None);
+        let disk = self.cluster.disk(node).clone();
+        let mut found = None;
         let random = Box::new(Random::new(self.cluster.now().as_nanos(), Stream::Script));
         recover(Arc::new(disk), random, Duration::ZERO, |survivor| {
             found = Some(survivor.clone());
@@ -119,7 +120,8 @@ impl Run<'_> {
                 self.wipe(node);
             }
         }
-        let (operator, heals) = (&mut self.operator, self.plan.heals());
+        let operator = &mut self.operator;
+        let heals = self.plan.heals();
         let change = operator.cancel_change();
         operator.removed.clear();
         operator.banned.clear();

@@ -24,7 +24,8 @@ const PROBE_TIME: Duration = Duration::from_secs(35);
 
 impl Run<'_> {
     pub(super) fn may_check_exports(&self, node: NodeId, check: Check) -> bool {
-        let (plan, voters) = (&self.plan, &self.operator.voters);
+        let plan = &self.plan;
+        let voters = &self.operator.voters;
         let faulty = [&self.minority.faulty[..], &[node]].concat();
         // The leader would remove a silent extra node.
         let is_possible = self.healthy().contains(&node)
@@ -154,7 +155,8 @@ impl Run<'_> {
         let Some(leader) = self.leader_with_database(node)? else {
             return Ok(());
         };
-        let (size, reserve) = (self.state_size(leader), self.plan.least_reserve());
+        let size = self.state_size(leader);
+        let reserve = self.plan.least_reserve();
         let volume = self.cluster.wipe(node);
         self.cluster.disk(node).set_capacity(size * 3 / 2 + reserve);
         self.start(node);
@@ -200,7 +202,9 @@ impl Run<'_> {
     }
 
     fn wrong_warning(&self, node: NodeId) -> Option<String> {
-        let (plan, disk, status) = (&self.plan, self.cluster.disk(node), self.log_status(node));
+        let plan = &self.plan;
+        let disk = self.cluster.disk(node);
+        let status = self.log_status(node);
         let snapshots: u64 = disk.files("snapshots/").iter().map(|file| file.1).sum();
         let needed = self.state_size(node) + plan.least_reserve();
         let is_short = disk.available().saturating_add(snapshots) < needed;

@@ -187,10 +187,8 @@ impl Run<'_> {
     }
 
     fn delay_path(&mut self, from: NodeId, to: NodeId, percent: u32) {
-        let (network, delay) = (
-            &mut self.cluster.wires.network,
-            self.plan.timeout() * percent / 100,
-        );
+        let network = &mut self.cluster.wires.network;
+        let delay = self.plan.timeout() * percent / 100;
         network.set_extra_delay(from.0 as usize, to.0 as usize, delay);
     }
 

@@ -223,7 +223,8 @@ impl Run<'_> {
 
     fn wait_until_complete(&mut self) -> Result<(), Failure> {
         self.repair_all();
-        let (began, mut in_a_row) = (self.cluster.now(), 0);
+        let began = self.cluster.now();
+        let mut in_a_row = 0;
         for timeouts in 0.. {
             if timeouts > 0 && timeouts % HEALING_TIMEOUTS == 0 {
                 let text = format!("{:?} are not the voters of one cluster", self.healthy());
@@ -292,7 +293,8 @@ impl Run<'_> {
 
     fn is_complete(&self) -> Option<bool> {
         let leader = self.cluster.member(self.leader()?)?.member();
-        let (members, gone) = (leader.state().membership(), &self.operator.gone);
+        let members = leader.state().membership();
+        let gone = &self.operator.gone;
         let is_settled = gone.is_empty() || members.since() <= leader.state().commit();
         if !is_settled || members.iter().any(|id| gone.contains(&id)) {
             return Some(false);

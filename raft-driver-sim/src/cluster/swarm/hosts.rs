@@ -129,7 +129,8 @@ impl Run<'_> {
 
     fn stop_in_order(&mut self, node: NodeId) -> Result<(), Failure> {
         self.sites.stopped.insert(node);
-        let (cluster, work) = (&mut self.cluster, Some(Work::Ended));
+        let cluster = &mut self.cluster;
+        let work = Some(Work::Ended);
         Stop::request(self.clients.stop(cluster, node), cluster, node, work);
         for _ in 0..4 * GRACE_TIMEOUTS {
             if self.cluster.view(node).is_some() {
@@ -141,7 +142,8 @@ impl Run<'_> {
 
     /// Restarts a node at a new address. Only the nodes in the bit set `informed` learn it at once, from DNS or from the operator.
     pub(super) fn move_host(&mut self, node: NodeId, informed: u64) {
-        let (dice, longest) = (&mut self.dice, self.plan.timeout() * 60);
+        let dice = &mut self.dice;
+        let longest = self.plan.timeout() * 60;
         let mut is_informed = (0..).map(|machine| informed >> machine & 1 == 1);
         self.cluster.move_host(node, || match is_informed.next() {
             Some(true) => Duration::ZERO,

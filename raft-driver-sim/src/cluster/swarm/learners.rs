@@ -41,7 +41,8 @@ impl Run<'_> {
         else {
             return Ok(());
         };
-        let (members, operator) = (state.membership(), &self.operator);
+        let members = state.membership();
+        let operator = &self.operator;
         let must_not_vote = |id: &NodeId| match operator.change {
             Some(Change::AddLearner(added)) if added == *id => true,
             change => operator.learners.contains(id) && change != Some(Change::Promote(*id)),

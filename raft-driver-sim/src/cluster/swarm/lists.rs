@@ -163,10 +163,8 @@ impl Run<'_> {
         let listed = self.short_list.take().map(|list| list.listed);
         let listed = listed.expect("the step needs a short list");
         let survivors: Vec<_> = self.survivors(&listed).collect();
-        let (first, wait) = (
-            *listed.first().expect("a list"),
-            self.plan.timeout() * CONTACT_TIMEOUTS,
-        );
+        let first = *listed.first().expect("a list");
+        let wait = self.plan.timeout() * CONTACT_TIMEOUTS;
         self.has_ended = true;
         self.set_load(Load::None);
         self.switch_strays_off();

@@ -141,10 +141,8 @@ impl Run<'_> {
 
     /// Waits for the commands that are pending on healthy members, which may date from the fault phase. Then abandons any later ones.
     pub(super) fn finish_commands(&mut self) -> Result<(), Failure> {
-        let (next, limit) = (
-            self.clients.submitted(),
-            BACKOFF_TIMEOUTS + RESPONSE_TIMEOUTS,
-        );
+        let next = self.clients.submitted();
+        let limit = BACKOFF_TIMEOUTS + RESPONSE_TIMEOUTS;
         self.wait(Promise::Answers, limit, &mut |run| {
             run.healthy().into_iter().find_map(|node| {
                 let id = run
@@ -202,7 +200,8 @@ impl Run<'_> {
 
     /// Whether full disks keep the writes of this node from being committed and applied.
     fn is_blocked_by_full_disk(&self, node: NodeId) -> bool {
-        let (voters, healthy) = (&self.operator.voters, self.healthy());
+        let voters = &self.operator.voters;
+        let healthy = self.healthy();
         let can_store = |id: &&NodeId| healthy.contains(id) && !self.is_full(**id);
         self.is_full(node)
             || self.leader().is_some_and(|id| self.is_full(id))
@@ -411,7 +410,8 @@ impl Run<'_> {
 
     /// A request to compact the log gets a reply. It succeeds unless the disk is small, and then no applied entry is left.
     pub(super) fn expect_compaction(&mut self, node: NodeId) -> Result<(), Failure> {
-        let (applied, mut reply) = (self.applied(node), None);
+        let applied = self.applied(node);
+        let mut reply = None;
         let token = self.cluster.admin(node, Admin::Compact);
         self.wait(Promise::FreesSpace, RESPONSE_TIMEOUTS, &mut |run| {
             reply = run.cluster.reply(token);

@@ -193,9 +193,12 @@ impl Run<'_> {
         timeouts: u32,
         missing: &mut dyn FnMut(&mut Self) -> Option<String>,
     ) -> Result<(), Failure> {
-        let (timeout, mut began) = (self.plan.timeout(), self.cluster.now());
+        let timeout = self.plan.timeout();
+        let mut began = self.cluster.now();
         let limit = timeout * timeouts + HOUSEKEEPING;
-        let (mut idle, mut before, mut leaderless) = (Duration::ZERO, Vec::new(), Duration::ZERO);
+        let mut idle = Duration::ZERO;
+        let mut before = Vec::new();
+        let mut leaderless = Duration::ZERO;
         self.note(format!("waiting for {invariant:?}"));
         let commit = self.cluster.agreement.commit();
         // Without load, whatever is transferred is needed for the awaited command.
@@ -203,7 +206,8 @@ impl Run<'_> {
         // An outvoted state may spread during this wait, and leave nobody who answers.
         let mut may_restore = invariant == Promise::Answers;
         while let Some(text) = missing(self) {
-            let (step_began, waited) = (self.cluster.now(), self.cluster.now().since(began));
+            let step_began = self.cluster.now();
+            let waited = self.cluster.now().since(began);
             if idle > limit
                 || self.is_election_overdue(leaderless)
                 || waited > timeout * MAX_WAIT_TIMEOUTS
@@ -214,7 +218,9 @@ impl Run<'_> {
                 } else {
                     self.enlarge_disks_or_fail(self.cluster.broken(invariant, text))?;
                 }
-                (began, idle, leaderless) = (step_began, Duration::ZERO, Duration::ZERO);
+                began = step_began;
+                idle = Duration::ZERO;
+                leaderless = Duration::ZERO;
             }
             self.pause_writes_if_advised();
             self.pass(timeout / 2)?;

@@ -179,7 +179,8 @@ impl Swarm {
 
     fn with_dice(seed: u64, choices: Option<&[u8]>) -> Self {
         let mut dice = Dice::new(seed, choices);
-        let (mut plan, steps) = (Plan::draw(&mut dice), Vec::new());
+        let mut plan = Plan::draw(&mut dice);
+        let steps = Vec::new();
         // With dice of their own, these choices leave the runs of all other seeds as they are.
         plan.draw_scaling(&mut Dice::new(seed ^ 1 << 62, choices));
         plan.unequal_settings = Dice::new(seed ^ 1 << 57, choices).one_in(3);
@@ -208,7 +209,8 @@ impl Swarm {
     /// Runs and records everything, for a [timeline](crate::timeline). The notes of the header name the steps.
     pub fn record(&self) -> Recording {
         let Script { seed, plan, .. } = &self.script;
-        let (mut recorder, mut header) = (Recorder::default(), plan.setup().header(*seed));
+        let mut recorder = Recorder::default();
+        let mut header = plan.setup().header(*seed);
         let (mut run, result) = self.play(Some(&mut recorder));
         if result.is_err() {
             run.note_members();

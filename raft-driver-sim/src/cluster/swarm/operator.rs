@@ -139,7 +139,9 @@ impl Operator {
     }
 
     pub(super) fn cancel_change(&mut self) -> Option<Change> {
-        (self.asked, self.rest, self.replaces) = (None, None, None);
+        self.asked = None;
+        self.rest = None;
+        self.replaces = None;
         self.change.take()
     }
 

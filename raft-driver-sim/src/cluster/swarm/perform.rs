@@ -177,7 +177,8 @@ impl Run<'_> {
     }
 
     fn may_check(&self, check: Check) -> bool {
-        let (operator, minority) = (&self.operator, &self.minority);
+        let operator = &self.operator;
+        let minority = &self.minority;
         match check {
             Check::Change(_) => operator.change.is_some(),
             Check::Removal(node) => {
@@ -234,7 +235,8 @@ impl Run<'_> {
     }
 
     pub(super) fn may_begin_change(&self, step: Step) -> bool {
-        let (operator, faulty) = (&self.operator, &self.minority.faulty);
+        let operator = &self.operator;
+        let faulty = &self.minority.faulty;
         let unreliable = [&self.victims[..], faulty].concat();
         // Until the cluster has bootstrapped, its nodes list only the initial members.
         let may_change =

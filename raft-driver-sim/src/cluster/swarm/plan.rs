@@ -332,7 +332,8 @@ impl Plan {
     }
 
     pub(super) fn setup(&self) -> Setup {
-        let (timeout, limits) = (self.timeout(), self.limits());
+        let timeout = self.timeout();
+        let limits = self.limits();
         let job = (timeout / self.jobs_per_timeout).min(Duration::from_millis(50));
         let peers = (self.initial_members + self.spares - 1).max(1) as u64;
         let setup = Setup {

@@ -20,19 +20,15 @@ const REHEARSAL_TIMEOUTS: u32 = 12;
 
 impl Run<'_> {
     pub(super) fn recover_copy(&mut self, node: NodeId, how: Recovering) -> Result<(), Failure> {
-        let (copy, seed) = (
-            self.cluster.disk(node).copy(),
-            self.dice.below(u32::MAX.into()),
-        );
+        let copy = self.cluster.disk(node).copy();
+        let seed = self.dice.below(u32::MAX.into());
         copy.undo_damage();
         copy.set_capacity(u64::MAX);
         if let Recovering::Interrupted(calls) = how {
             copy.die_after(Some(calls));
         }
-        let (dir, random) = (
-            Arc::new(copy.clone()),
-            Box::new(Random::new(seed, Stream::Script)),
-        );
+        let dir = Arc::new(copy.clone());
+        let random = Box::new(Random::new(seed, Stream::Script));
         let result = match how {
             Recovering::AsRehearsal => rehearse_recovery(dir, random, Duration::ZERO, |_| true),
             _ => recover(dir, random, Duration::ZERO, |_| true),
@@ -58,7 +54,8 @@ impl Run<'_> {
         copy: SimDir,
         seed: u64,
     ) -> Result<Vec<(NodeId, SimDir)>, Failure> {
-        let (plan, members) = (self.plan.clone(), self.operator.established());
+        let plan = self.plan.clone();
+        let members = self.operator.established();
         let setup = Setup {
             founders: 0,
             spares: self.node_ids().count(),

@@ -31,7 +31,8 @@ impl Run<'_> {
         if self.operator.voters.len() < 2 {
             return Ok(());
         }
-        let (machines, tenure) = (self.machines(), self.tenure());
+        let machines = self.machines();
+        let tenure = self.tenure();
         self.set_load(Load::Light(4));
         self.lengthen_round_trips(&machines, percent);
         let timeout = self.plan.timeout();

@@ -38,7 +38,8 @@ impl Run<'_> {
         self.cluster.crash(node, self.dice.pick(&CRASHES));
         self.cluster.heal(node);
         let state = without_fingerprint(node, node, self.cluster.disk(node));
-        let (count, mut backup) = (state.ledger().count(), Vec::new());
+        let count = state.ledger().count();
+        let mut backup = Vec::new();
         let written =
             Replica::open(state).and_then(|mut replica| replica.salvage()?.0(&mut backup));
         let restored = match written {

@@ -60,12 +60,14 @@ impl Run<'_> {
     ) -> Result<(), Failure> {
         self.settle()?;
         let healthy = self.healthy();
-        let (sync, timeout) = (self.longest_sync(syncs), self.plan.timeout());
+        let sync = self.longest_sync(syncs);
+        let timeout = self.plan.timeout();
         let limit = timeout * RESPONSE_TIMEOUTS + sync * RESPONSE_SYNCS;
         self.set_load(Load::None);
         self.finish_commands()?;
         self.slow_down(&healthy, syncs);
-        let (unmeasured, snapshots_before) = (self.tenure(), self.snapshots_received());
+        let unmeasured = self.tenure();
+        let snapshots_before = self.snapshots_received();
         for _ in 0..2 {
             self.expect_responses_within(2 * limit)?;
         }
@@ -135,8 +137,10 @@ impl Run<'_> {
         limit: Duration,
         mut missing: impl FnMut(&mut Self) -> Option<String>,
     ) -> Result<(), Failure> {
-        let (began, snapshots) = (self.cluster.now(), self.snapshots_received());
-        let (backlog, mut since) = (self.cluster.agreement.commit(), began);
+        let began = self.cluster.now();
+        let snapshots = self.snapshots_received();
+        let backlog = self.cluster.agreement.commit();
+        let mut since = began;
         let lowest = |run: &Self| {
             let applied = run.healthy().into_iter().map(|id| run.applied(id));
             applied.fold(backlog, LogIndex::min)
@@ -145,7 +149,8 @@ impl Run<'_> {
         while let Some(text) = missing(self) {
             let has_advanced = lowest(self) > reached;
             if self.cluster.exempts(Exemption::Transfer, has_advanced) {
-                (reached, since) = (lowest(self), self.cluster.now());
+                reached = lowest(self);
+                since = self.cluster.now();
             }
             let waited = self.cluster.now().since(since);
             let is_delayed = self.snapshots_received() > snapshots && waited <= 2 * limit;
@@ -204,7 +209,8 @@ impl Run<'_> {
         {
             return Ok(());
         }
-        let (client, timeout) = (self.dice.pick(&followers), self.plan.timeout());
+        let client = self.dice.pick(&followers);
+        let timeout = self.plan.timeout();
         self.set_load(Load::None);
         self.finish_commands()?;
         let began = self.cluster.now();
@@ -264,7 +270,8 @@ impl Run<'_> {
         leader: NodeId,
         client: NodeId,
     ) -> Result<(), Failure> {
-        let (began, timeout) = (self.cluster.now(), self.plan.timeout());
+        let began = self.cluster.now();
+        let timeout = self.plan.timeout();
         while self.leader() == Some(leader) {
             if self.cluster.now().since(began) > timeout * SLOW_LEADER_TIMEOUTS {
                 let text = format!("node {leader} still leads, although its disk stutters");
@@ -332,7 +339,8 @@ impl Run<'_> {
         write: Write,
         poll: Duration,
     ) -> Result<Duration, Failure> {
-        let (began, timeout) = (self.cluster.now(), self.plan.timeout());
+        let began = self.cluster.now();
+        let timeout = self.plan.timeout();
         self.clients.write(&mut self.cluster, node, write);
         loop {
             self.pass(poll)?;

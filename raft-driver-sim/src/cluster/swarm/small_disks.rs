@@ -84,7 +84,8 @@ impl Run<'_> {
             return;
         }
         for node in members {
-            let (disk, capacity) = (self.cluster.disk(node), self.plan.capacity(node));
+            let disk = self.cluster.disk(node);
+            let capacity = self.plan.capacity(node);
             let is_freed = || {
                 disk.used() <= capacity / 2
                     && disk.with_database(|stored| stored.is_durably_empty())
@@ -101,7 +102,8 @@ impl Run<'_> {
         self.set_load(Load::None);
         self.finish_commands()?;
         self.catch_up(Load::None)?;
-        let (healthy, reserve) = (self.healthy(), self.plan.least_reserve());
+        let healthy = self.healthy();
+        let reserve = self.plan.least_reserve();
         let fill = |run: &mut Self, left| {
             healthy
                 .iter()
@@ -156,7 +158,8 @@ impl Run<'_> {
         }
         // A disk may just have shrunk. A leader that has not measured it yet would accept the write.
         self.pass(MEASURE_TIME)?;
-        let (tenure, size) = (self.tenure(), self.plan.capacity(node));
+        let tenure = self.tenure();
+        let size = self.plan.capacity(node);
         self.oversized_write = size;
         self.clients
             .write(&mut self.cluster, node, Write::pad(size as usize));

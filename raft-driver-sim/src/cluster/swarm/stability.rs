@@ -89,7 +89,8 @@ impl Run<'_> {
         self.settle()?;
         let tenure = self.tenure();
         self.lease_holder = tenure.leader.filter(|_| {
-            let (plan, cluster) = (&self.plan, &self.cluster);
+            let plan = &self.plan;
+            let cluster = &self.cluster;
             plan.real_transport
                 && !cluster.exempts(Exemption::ShortQueue, plan.overflows_a_queue())
                 && !cluster.exempts(Exemption::PreferredLeader, tenure.may_pass_to_node_0)
@@ -149,7 +150,8 @@ impl Run<'_> {
     /// Lets the clients write, while the slow members return over links that carry this percentage of the load.
     fn run_under_load(&mut self, load: Load, periods: u32, percent: u32) -> Result<(), Failure> {
         self.set_load(load);
-        let (slow, timeout) = (self.minority.slow.clone(), self.plan.timeout());
+        let slow = self.minority.slow.clone();
+        let timeout = self.plan.timeout();
         self.avoided.clone_from(&slow);
         let received = |run: &Self| {
             slow.first()

@@ -137,7 +137,8 @@ impl Run<'_> {
     }
 
     fn fill_leader_and_save(&mut self, leader: NodeId) -> Result<(), Failure> {
-        let (disk, timeout) = (self.cluster.disk(leader), self.plan.timeout());
+        let disk = self.cluster.disk(leader);
+        let timeout = self.plan.timeout();
         let snapshot: u64 = disk.files("snapshots/").iter().map(|file| file.1).sum();
         // That is too little for another snapshot and the reserve, but enough for a write.
         let reserve = self.cluster.host(leader).settings.limits.segment();

@@ -56,7 +56,9 @@ impl Lead {
         let Some(process) = cluster.member(node) else {
             return Ok(());
         };
-        let (member, machine, now) = (process.member(), process.machine(), cluster.now());
+        let member = process.member();
+        let machine = process.machine();
+        let now = cluster.now();
         let state = member.state();
         if matches!(state.role(), Role::Candidate(_) | Role::Leader(_)) {
             self.log_ends
@@ -67,7 +69,8 @@ impl Lead {
             let Some(stamped) = member.stamped_time(index) else {
                 break;
             };
-            (self.checked, self.checked_time) = (index, self.checked_time.max(stamped));
+            self.checked = index;
+            self.checked_time = self.checked_time.max(stamped);
             let term = state.log().and_then(|log| log.term_at(index));
             let absent_at = term.and_then(|term| {
                 let leader = *cluster.leaders().get(&term)?;

@@ -277,8 +277,10 @@ impl Run<'_> {
     }
 
     fn test_claim(&mut self, claim: &Claim) -> Result<(), Failure> {
-        let (voters, mut stopped) = (self.choose_voters(claim), self.running());
-        let (machine, text) = (claim.machine, &claim.text);
+        let voters = self.choose_voters(claim);
+        let mut stopped = self.running();
+        let machine = claim.machine;
+        let text = &claim.text;
         let text = format!("node {machine} has said \"{text}\", and {voters:?} were stopped");
         self.note(text.clone());
         stopped.retain(|id| voters.contains(&self.node_id_of(*id)));
@@ -286,7 +288,8 @@ impl Run<'_> {
             self.cluster.crash(machine, Crash::Kill);
         }
         self.set_load(Load::None);
-        let (before, began) = (self.signs(), self.cluster.now());
+        let before = self.signs();
+        let began = self.cluster.now();
         let commits = self.rest_commits(&before)?;
         self.was_checked(Promise::ToleratesFailures, began);
         let is_blocking = |leader| {
@@ -320,7 +323,8 @@ impl Run<'_> {
 
     /// Whether a majority of the voters applies a command that follows all present entries.
     fn rest_commits(&mut self, before: &Signs) -> Result<bool, Failure> {
-        let (last, mut earlier) = (self.last_of_all(), None);
+        let last = self.last_of_all();
+        let mut earlier = None;
         for timeouts in 0..COMMIT_TIMEOUTS {
             self.send_commands(timeouts)?;
             let mut done = self.running();

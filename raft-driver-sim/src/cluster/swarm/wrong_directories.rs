@@ -63,11 +63,10 @@ impl Run<'_> {
             .cluster_id_of_all()
             .expect("the step needs a cluster id");
         let kept = &self.cluster.kept()[number as usize];
-        let (dir, is_undeclared) = (kept.dir.copy(), kept.is_undeclared);
-        let (own_disk, starts) = (
-            self.cluster.host(node).disk,
-            self.cluster.host(node).settings.start,
-        );
+        let dir = kept.dir.copy();
+        let is_undeclared = kept.is_undeclared;
+        let own_disk = self.cluster.host(node).disk;
+        let starts = self.cluster.host(node).settings.start;
         self.clients.abandon(&mut self.cluster, node)?;
         self.cluster.host_mut(node).placement = Placement::WrongDirectory;
         let own = self.cluster.swap_disk(node, dir);
@@ -87,7 +86,9 @@ impl Run<'_> {
         self.attached = None;
         self.cluster.swap_disk(node, own);
         let host = self.cluster.host_mut(node);
-        (host.placement, host.disk, host.error) = (Placement::Configured, own_disk, None);
+        host.placement = Placement::Configured;
+        host.disk = own_disk;
+        host.error = None;
         host.settings.start = starts;
         self.phase = Phase::Faults;
         self.minority = Default::default();
@@ -107,10 +108,8 @@ impl Run<'_> {
         own_disk: u64,
         is_undeclared: bool,
     ) -> Option<Exemption> {
-        let (member, real) = (
-            self.cluster.member(node)?.member(),
-            self.attached.as_ref()?.cluster_id,
-        );
+        let member = self.cluster.member(node)?.member();
+        let real = self.attached.as_ref()?.cluster_id;
         let mut others = self.operator.members();
         others.retain(|id| *id != node);
         if member.identity().is_some_and(|id| id != real) {
@@ -153,7 +152,8 @@ impl Run<'_> {
 
     /// Lets the host run, often alone at first, and restarts another member beside it. The faults of the others continue.
     fn run_beside(&mut self, node: NodeId) -> Result<(), Failure> {
-        let (timeout, mut others) = (self.plan.timeout(), self.operator.established());
+        let timeout = self.plan.timeout();
+        let mut others = self.operator.established();
         others.retain(|id| *id != node && !self.victims.contains(id) && !self.is_extra(*id));
         let disks: Vec<_> = others
             .iter()

@@ -153,7 +153,8 @@ impl Connections {
     /// A process gives up its side. If that is not `announced`, the other side learns of it only by sending to a running machine.
     fn release(&mut self, side: Side, is_announced: bool) {
         let Some(half) = self.half(side) else { return };
-        (half.is_held, half.name) = (false, None);
+        half.is_held = false;
+        half.name = None;
         if is_announced && half.is_established {
             half.unsent.push_back(Segment::Reset);
         } else {
@@ -271,7 +272,8 @@ impl Connections {
                 let bulk = path.filter(|_| length == SEGMENT);
                 let queued = bulk.map_or(Duration::ZERO, |path| links.queued(wires.now, path));
                 let due = wires.now + wait.max(queued / 2);
-                (half.losses, half.is_stalled) = (half.losses + 1, true);
+                half.losses += 1;
+                half.is_stalled = true;
                 self.agenda.push(due, (side, Due::Retransmission));
                 break;
             };
@@ -333,7 +335,8 @@ impl Connections {
             .get(&machine)
             .filter(|restart| to.1 == ACCEPTOR && wires.now < restart.1)
             .map(|restart| restart.0);
-        let (half, listens) = (self.half(to)?, listens(machine)?);
+        let half = self.half(to)?;
+        let listens = listens(machine)?;
         match segment {
             Segment::Syn if restart == Some(Restart::Refuses) => {
                 half.unsent.push_back(Segment::Reset)
@@ -343,7 +346,8 @@ impl Connections {
                 half.unsent.push_back(Segment::Syn)
             }
             Segment::Syn if to.1 == ACCEPTOR && listens => {
-                (half.is_held, half.is_established) = (true, true);
+                half.is_held = true;
+                half.is_established = true;
                 half.unsent.push_back(Segment::Syn);
                 let ip = wires.addresses.of(wires.names.node_id(sender)).ip();
                 let source = SocketAddr::new(ip, to.0 as u16 | 0xc000);

@@ -160,7 +160,8 @@ fn on_a_fast_link_a_write_after_a_pause_waits_for_no_acknowledgement() {
         led.write(1, VALUE / 2);
     }
     led.pass(20 * SECOND);
-    let (large, small) = (led.write(1, VALUE / 2), led.write(1, 10));
+    let large = led.write(1, VALUE / 2);
+    let small = led.write(1, 10);
     assert!(large < small + ms(5), "{large:?}, {small:?}");
 }
 
@@ -311,14 +312,12 @@ fn a_second_host_costs_no_lease_and_takes_over_after_a_soft_reload_of_the_proxy_
             ..over_tcp(setup(3, 150, 100))
         });
         led.write(1, 10);
-        let (old, new) = (
-            if replaces_leader {
-                led.leader
-            } else {
-                led.followers()[0]
-            },
-            NodeId(3),
-        );
+        let old = if replaces_leader {
+            led.leader
+        } else {
+            led.followers()[0]
+        };
+        let new = NodeId(3);
         led.cluster.make_twin(new, old);
         led.cluster.start(new);
         led.pass(20 * SECOND);

@@ -124,7 +124,8 @@ impl<'a, P: Default, D: Database> Rules<'a, P, D> {
         command: &dyn Fn(&mut Random, &D) -> D::Command,
         seed: u64,
     ) -> io::Result<Self> {
-        let (mut place, mut random) = (P::default(), Random::new(seed, Stream::Script));
+        let mut place = P::default();
+        let mut random = Random::new(seed, Stream::Script);
         let mut database = open(&mut place);
         let is_new = database.progress()?.is_empty();
         ensure(is_new, "a new database has progress")?;
@@ -227,7 +228,8 @@ impl<'a, P: Default, D: Database> Rules<'a, P, D> {
     }
 
     fn batches_are_atomic(&self) -> io::Result<()> {
-        let (mut place, batch) = (P::default(), &self.batches[1]);
+        let mut place = P::default();
+        let batch = &self.batches[1];
         let mut database = self.with_batches(&mut place, 1)?;
         database.sync()?;
         apply(&mut database, &batch.commands)?;
@@ -304,9 +306,12 @@ impl<'a, P: Default, D: Database> Rules<'a, P, D> {
     }
 
     fn exports_are_pinned(&self) -> io::Result<()> {
-        let (mut place, mut other_place, batch) = (P::default(), P::default(), &self.batches[1]);
+        let mut place = P::default();
+        let mut other_place = P::default();
+        let batch = &self.batches[1];
         let mut database = self.with_batches(&mut place, 1)?;
-        let (pinned, hash) = (database.export()?, database.pin_fingerprint()?);
+        let pinned = database.export()?;
+        let hash = database.pin_fingerprint()?;
         let expected = database
             .pin_fingerprint()?
             .map(|pinned| pinned())
@@ -345,7 +350,8 @@ impl<'a, P: Default, D: Database> Rules<'a, P, D> {
     /// The error stops a member, so the database need not work until it is opened again.
     fn failed_imports_change_nothing(&self) -> io::Result<()> {
         let rule = "an import that cannot read its export must return the error, and leave the old contents and progress";
-        let (old, new) = (&self.batches[0].after, &self.batches[1].after);
+        let old = &self.batches[0].after;
+        let new = &self.batches[1].after;
         let export = &self.batches[1].export[..];
         for bytes in failure_points(export.len()) {
             let mut place = P::default();

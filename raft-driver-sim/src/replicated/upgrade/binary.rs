@@ -288,7 +288,9 @@ impl<P: Default, S: Storage> Process for Running<'_, P, S> {
     }
 
     fn begin_history(&mut self) -> Result<(), String> {
-        (self.origin, self.reviewed) = (self.export()?, self.fingerprint()?);
+        let origin = self.export()?;
+        self.reviewed = self.fingerprint()?;
+        self.origin = origin;
         Ok(())
     }
 
@@ -302,7 +304,8 @@ impl<P: Default, S: Storage> Process for Running<'_, P, S> {
         random: &mut Random,
         active: u32,
     ) -> Result<Command, String> {
-        let (state, generate) = (&self.replica.state().state, &self.check.command);
+        let state = &self.replica.state().state;
+        let generate = &self.check.command;
         let command = match &self.growth {
             Some(growth) => {
                 clock.now += Duration::from_micros(1);
@@ -311,10 +314,8 @@ impl<P: Default, S: Storage> Process for Running<'_, P, S> {
             None => next_command(state, generate, &mut self.delayed, clock, random),
         };
         Prepared::<S>::new(&command).map_err(refused)?;
-        let (shape, needs) = (
-            Shape::of(&command).map_err(|error| error.to_string())?,
-            S::needs(&command),
-        );
+        let shape = Shape::of(&command).map_err(|error| error.to_string())?;
+        let needs = S::needs(&command);
         let bytes = rmp_serde::to_vec_named(&command).unwrap_or_default();
         if needs <= active {
             let last_sent = self.last_sent.replace(clock.now);

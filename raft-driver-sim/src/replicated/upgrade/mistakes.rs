@@ -93,7 +93,8 @@ pub(super) fn narrowed(whole: &str, Narrowed { path, value }: &Narrowed) -> Stri
 }
 
 pub(super) fn lost_initial_value(difference: &Difference) -> String {
-    let (place, [initial, loaded]) = (difference.place(), &difference.values);
+    let place = difference.place();
+    let [initial, loaded] = &difference.values;
     format!(
         "the new field {place} is {initial} in the new initial state, but {loaded} after loading a snapshot of the old binary, and so \
          in every upgraded cluster: give it #[serde(default = \"function\")] with a function that returns the initial value, or set it in \
@@ -176,7 +177,8 @@ impl Situation {
 
     /// `origin` says how the replica has got its state.
     pub(super) fn cannot_apply(&self, side: Side, origin: &str, error: &ApplyError) -> String {
-        let (command, sender) = (self.command(), self.command.as_ref().map(|sent| sent.0));
+        let command = self.command();
+        let sender = self.command.as_ref().map(|sent| sent.0);
         let reason = match error {
             ApplyError::UnknownPart { name, .. } => format!("it does not know `{name}`"),
             ApplyError::Unreadable { reason, .. } => reason.clone(),
@@ -258,14 +260,16 @@ impl Situation {
 
     /// The new binary has computed another state than it loads from the old one's snapshot.
     pub(super) fn effect_differs(&self, difference: Option<Difference>) -> String {
-        let (command, once_active) = (self.command(), self.once_active());
+        let command = self.command();
+        let once_active = self.once_active();
         let Some(difference) = difference else {
             return format!(
                 "after {command}, the new binary's database differs from the one that it imports from the old binary: change the \
                  effect of a command, or fill a new table or column, {once_active}, and change nothing in `open` or `import`"
             );
         };
-        let (place, [computed, loaded]) = (difference.place(), &difference.values);
+        let place = difference.place();
+        let [computed, loaded] = &difference.values;
         if difference.is_new_field {
             format!(
                 "{command} makes {place} {computed} before the activation, but the old binary loses that field, and it is {loaded} \
@@ -287,7 +291,8 @@ impl Situation {
 
     pub(super) fn result_differs(&self, [old, new]: [String; 2]) -> String {
         let retyped = "only the type of the result has changed: keep the encoded form, as with #[serde(rename)]";
-        let (command, causes) = (self.command(), self.changed("result", retyped));
+        let command = self.command();
+        let causes = self.changed("result", retyped);
         format!(
             "{command} has the result {old} in the old binary, and {new} in the new one: {causes}"
         )
@@ -303,7 +308,8 @@ impl Situation {
                 self.once_active()
             );
         };
-        let (place, [computed, loaded]) = (difference.place(), &difference.values);
+        let place = difference.place();
+        let [computed, loaded] = &difference.values;
         format!(
             "after {command}, the old binary loses data if it loads a snapshot of the new one: {place} is {loaded} instead of \
              {computed}: {}",

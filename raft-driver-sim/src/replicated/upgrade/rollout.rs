@@ -132,7 +132,8 @@ pub(super) fn run<P: Default>(
     // One node meets the activation with a state that comes straight from the old binary.
     let snapshot = rollout.references[Old as usize].content.snapshot();
     rollout.install(2, (snapshot.map_err(fails(Old))?, Old))?;
-    (rollout.at.is_activated, rollout.at.active) = (true, new);
+    rollout.at.is_activated = true;
+    rollout.at.active = new;
     // This command usually runs a migration, whose traces later ones may remove.
     rollout.send(New)?;
     rollout.compare_nodes()?;
@@ -148,7 +149,8 @@ impl<'a, P: Default> Rollout<'a, P> {
     ) -> Result<Self, String> {
         let start = |side: Side| placed(side, |place| binaries[side as usize].start(place, side));
         let open = |side: Side| placed(side, |place| binaries[side as usize].open(place));
-        let (mut old, mut new) = (start(Old)?, start(New)?);
+        let mut old = start(Old)?;
+        let mut new = start(New)?;
         let at = Situation {
             versions: binaries.map(|binary| binary.version()),
             is_database: old.content.is_database(),
@@ -167,7 +169,8 @@ impl<'a, P: Default> Rollout<'a, P> {
         let node = |_| {
             let Placed { mut content, place } = start(Old)?;
             content.bootstrap().map_err(fails(Old))?;
-            let (snapshot, origin) = ((initial.clone(), Old), "on its own state".to_owned());
+            let snapshot = (initial.clone(), Old);
+            let origin = "on its own state".to_owned();
             Ok(Node {
                 process: Some(content),
                 place,
@@ -206,7 +209,9 @@ impl<'a, P: Default> Rollout<'a, P> {
     /// The commands of one stage, with snapshots and restarts among them.
     fn serve(&mut self) -> Result<(), String> {
         for _ in 0..self.commands_per_stage {
-            let (sender, node, source) = (self.any_node(), self.any_node(), self.any_node());
+            let sender = self.any_node();
+            let node = self.any_node();
+            let source = self.any_node();
             self.send(self.nodes[sender].side)?;
             match self.random.below(8) {
                 0 => self.nodes[node].snapshot = self.snapshot_of(node)?,
@@ -223,10 +228,8 @@ impl<'a, P: Default> Rollout<'a, P> {
     }
 
     fn send(&mut self, sender: Side) -> Result<(), String> {
-        let (active, client) = (
-            self.at.active,
-            &mut self.references[sender as usize].content,
-        );
+        let active = self.at.active;
+        let client = &mut self.references[sender as usize].content;
         let command = client.submit(&mut self.clock, &mut self.random, active);
         let command = command.map_err(fails(sender))?;
         let before = self.at.command.replace((sender, show(&command.shape)));
@@ -276,7 +279,8 @@ impl<'a, P: Default> Rollout<'a, P> {
 
     /// Applies an entry everywhere, and compares the results.
     fn commit(&mut self, entry: Vec<u8>) -> Result<(), String> {
-        let (position, mut results) = (position(self.log.len() + 1), [None, None]);
+        let position = position(self.log.len() + 1);
+        let mut results = [None, None];
         for (side, origin) in [
             (Old, "on its own state"),
             (New, "on a state that it has loaded from the old binary"),
@@ -330,10 +334,12 @@ impl<'a, P: Default> Rollout<'a, P> {
     }
 
     fn install(&mut self, index: usize, snapshot: (Vec<u8>, Side)) -> Result<(), String> {
-        let (node, writer) = (&mut self.nodes[index], snapshot.1);
+        let node = &mut self.nodes[index];
+        let writer = snapshot.1;
         let restored = node.process().restore(&snapshot.0);
         restored.map_err(|error| self.at.cannot_load(node.side, writer, &error))?;
-        (node.snapshot, node.origin) = (snapshot, format!("after loading a snapshot of {writer}"));
+        node.snapshot = snapshot;
+        node.origin = format!("after loading a snapshot of {writer}");
         self.compare_with_reference(index)
     }
 

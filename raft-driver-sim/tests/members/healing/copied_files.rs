@@ -31,7 +31,9 @@ fn with_waiting_copy() -> Hosts {
 fn an_old_copy_waits_across_restarts_for_the_only_voter_that_has_the_later_writes() {
     for protocol in [Protocol::Standard, Protocol::Plain] {
         let mut setup = Setup::default();
-        (setup.founders, setup.spares, setup.heals) = (3, 2, true);
+        setup.founders = 3;
+        setup.spares = 2;
+        setup.heals = true;
         setup.options.protocol = protocol;
         let mut hosts = Ledger::cluster(&setup, 1).unwrap();
         let_a_lead(&mut hosts);

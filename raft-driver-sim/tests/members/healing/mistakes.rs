@@ -14,7 +14,8 @@ fn beside_recovered_removed_node() -> Hosts {
     hosts.change_members(A, &remove, 40 * T).unwrap();
     pass(&mut hosts, 2);
     hosts.crash(D, Crash::Kill);
-    let (disk, random) = (hosts.disk(D).clone(), Random::new(1, Stream::Script));
+    let disk = hosts.disk(D).clone();
+    let random = Random::new(1, Stream::Script);
     assert!(recover(Arc::new(disk), Box::new(random), Duration::ZERO, |_| true).unwrap());
     hosts.start(D);
     pass(&mut hosts, 12);
@@ -77,7 +78,8 @@ fn empty_nodes_join_an_unlisted_survivor_only_when_all_of_them_are_empty() {
     }
     [A, B, C].into_iter().for_each(|node| _ = hosts.wipe(node));
     hosts.crash(D, Crash::Kill);
-    let (disk, random) = (hosts.disk(D).clone(), Random::new(1, Stream::Script));
+    let disk = hosts.disk(D).clone();
+    let random = Random::new(1, Stream::Script);
     assert!(recover(Arc::new(disk), Box::new(random), Duration::ZERO, |_| true).unwrap());
     hosts.settings_mut(D).learners.clear();
     [D, A, B].into_iter().for_each(|node| hosts.start(node));

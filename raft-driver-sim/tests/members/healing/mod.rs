@@ -199,7 +199,8 @@ fn write_back(hosts: &mut Hosts, node: NodeId, copy: &Files) {
 
 /// Recovers a stopped node, and starts it.
 fn recover_node(hosts: &mut Hosts, node: NodeId) {
-    let (disk, random) = (hosts.disk(node).clone(), random_at(hosts));
+    let disk = hosts.disk(node).clone();
+    let random = random_at(hosts);
     assert!(recover(Arc::new(disk), random, Duration::ZERO, |_| true).unwrap());
     hosts.start(node);
 }

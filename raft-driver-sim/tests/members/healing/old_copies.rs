@@ -90,7 +90,8 @@ fn an_old_copy_is_noticed_after_it_has_counted_past_the_value_that_a_peer_rememb
     let mut hosts = bootstrapped(5, Start::Auto);
     hosts.admin(A, Admin::Transfer(Some(D)));
     pass(&mut hosts, 12);
-    let (copy, disk) = (copy_of(&hosts, E), member(&hosts, E).disk());
+    let copy = copy_of(&hosts, E);
+    let disk = member(&hosts, E).disk();
     // Only `D` sees how `E` goes on.
     for node in [A, B, C] {
         hosts.set_cut(E, node, true);

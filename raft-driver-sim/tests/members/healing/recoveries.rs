@@ -77,7 +77,8 @@ fn a_rehearsal_says_what_it_is_until_it_is_recovered_in_earnest() {
     let mut hosts = before_two_histories();
     let is_rehearsal = |cluster: &Hosts, node| member(cluster, node).stats().log.unwrap().rehearsal;
     hosts.crash(C, Crash::Kill);
-    let (disk, random) = (Arc::new(hosts.disk(C).clone()), random_at(&hosts));
+    let disk = Arc::new(hosts.disk(C).clone());
+    let random = random_at(&hosts);
     assert!(rehearse_recovery(disk, random, Duration::ZERO, |_| true).unwrap());
     hosts.start(C);
     pass(&mut hosts, 12);
@@ -107,7 +108,8 @@ fn an_interrupted_recovery_refuses_to_start_and_can_be_repeated() {
         let cluster_id = member(&hosts, C).identity();
         hosts.crash(C, Crash::Kill);
         hosts.disk(C).fail_after(calls);
-        let (disk, random) = (Arc::new(hosts.disk(C).clone()), random_at(&hosts));
+        let disk = Arc::new(hosts.disk(C).clone());
+        let random = random_at(&hosts);
         if recover(disk.clone(), random, Duration::ZERO, |_| true).is_ok() {
             hosts.disk(C).end_faults();
             // A few calls may fail without any harm.
@@ -183,7 +185,8 @@ fn a_rehearsal_listens_before_it_may_run_a_program_and_never_forgets_its_former_
     let mut hosts = before_two_histories();
     let hold = |cluster: &Hosts, node| member(cluster, node).stats().log.unwrap().rehearsal_hold;
     hosts.crash(C, Crash::Kill);
-    let (disk, random) = (Arc::new(hosts.disk(C).clone()), random_at(&hosts));
+    let disk = Arc::new(hosts.disk(C).clone());
+    let random = random_at(&hosts);
     assert!(rehearse_recovery(disk, random, Duration::ZERO, |_| true).unwrap());
     // By now, the former cluster calls a silent member only rarely.
     pass(&mut hosts, 60);

@@ -153,10 +153,12 @@ fn a_removed_host_does_not_add_itself_but_its_id_may_be_added_again() {
 #[test]
 fn a_removed_member_that_is_added_again_rejoins_in_the_same_process() {
     let mut hosts = bootstrapped(5, Start::Auto);
-    let (add, remove) = (MemberChange::Add(E, address(E)), MemberChange::Remove(E));
+    let add = MemberChange::Add(E, address(E));
+    let remove = MemberChange::Remove(E);
     hosts.change_members(A, &remove, 10 * T).unwrap();
     until(&mut hosts, 10, |cluster| cluster.view(E).unwrap().removed);
-    let (count, read) = (write(&mut hosts, A), hosts.begin_read(E).unwrap());
+    let count = write(&mut hosts, A);
+    let read = hosts.begin_read(E).unwrap();
     pass(&mut hosts, 1);
     hosts.change_members(A, &add, 20 * T).unwrap();
     until(&mut hosts, 10, |cluster| {
@@ -196,7 +198,8 @@ fn nothing_heals_or_bootstraps_without_a_majority_of_the_old_voters() {
 
 #[test]
 fn a_request_that_the_network_holds_up_undoes_no_later_change() {
-    let (add, remove) = (MemberChange::Add(E, address(E)), MemberChange::Remove(E));
+    let add = MemberChange::Add(E, address(E));
+    let remove = MemberChange::Remove(E);
     let mut hosts = bootstrapped(5, Start::Auto);
     for (late, next) in [(&add, &remove), (&remove, &add)] {
         hosts.change_members(B, late, 10 * T).unwrap();

@@ -196,7 +196,8 @@ fn a_node_that_an_operator_has_removed_stays_out_until_it_is_added_again() {
             hosts.crash(E, Crash::Kill);
             reaches(&mut hosts, 2 * SILENCE, &[A, B, C, D]);
         }
-        let (add, remove) = (MemberChange::Add(E, address(E)), MemberChange::Remove(E));
+        let add = MemberChange::Add(E, address(E));
+        let remove = MemberChange::Remove(E);
         hosts.change_members(B, &remove, 10 * T).unwrap();
         restart(&mut hosts, E, Start::Auto);
         until(&mut hosts, 20, |cluster| cluster.view(E).unwrap().removed);
@@ -616,7 +617,8 @@ fn on_slow_disks_a_node_is_not_removed_while_it_creates_its_files_in_ci() {
 fn on_slow_disks_a_node_is_not_removed_while_it_installs_a_snapshot_in_ci() {
     let mut hosts = five();
     let changed_at = |cluster: &Hosts| member(cluster, A).state().membership().since();
-    let (before, snapshots) = (changed_at(&hosts), hosts.counts(D).snapshots);
+    let before = changed_at(&hosts);
+    let snapshots = hosts.counts(D).snapshots;
     hosts.partition(&[D]);
     write(&mut hosts, A);
     pass(&mut hosts, 5);

@@ -99,7 +99,8 @@ fn a_damaged_leader_transfers_leadership_and_stays_a_voter_in_ci() {
     test.damage(A);
     test.hosts.run_for(SETTLE).unwrap();
     for node in VOTERS {
-        let (status, verdict) = (test.status(node), test.hosts.verdict(node).unwrap().text);
+        let status = test.status(node);
+        let verdict = test.hosts.verdict(node).unwrap().text;
         assert!(status.is_ready(node) == (node != A) && status.differing.is_empty());
         let expected = "degraded, tolerates 1 failure: node 0 has a damaged database";
         assert!(verdict.starts_with(expected), "{verdict}");
@@ -140,7 +141,8 @@ fn the_leadership_stays_if_all_databases_are_damaged_in_ci() {
     VOTERS.into_iter().for_each(|voter| test.damage(voter));
     test.hosts.run_for(SETTLE).unwrap();
     let leader = test.hosts.leader().unwrap();
-    let (term, [follower, _]) = (lease_term(&test.hosts, leader), others(leader));
+    let term = lease_term(&test.hosts, leader);
+    let [follower, _] = others(leader);
     test.leave_behind(follower);
     test.damage(follower);
     test.hosts.run_for(MINUTE).unwrap();
@@ -336,7 +338,8 @@ fn any_other_error_of_an_import_stops_the_member() {
 
 #[test]
 fn a_damaged_backup_is_refused() {
-    let (mut test, mut backup) = (Test::with_rows(3), Vec::new());
+    let mut test = Test::with_rows(3);
+    let mut backup = Vec::new();
     test.damage_unnoticed(A);
     test.hosts.member_mut(A).unwrap().image().unwrap()(&mut backup).unwrap();
     let random = || Random::new(1, Stream::Script);

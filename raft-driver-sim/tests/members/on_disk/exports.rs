@@ -109,7 +109,8 @@ fn leaders_that_all_cannot_export_transfer_leadership_ever_more_rarely_in_ci() {
 fn the_leadership_reaches_the_only_voter_that_can_export() {
     for (voters, able) in each_follower() {
         let places: Vec<_> = (0..voters).map(|_| Place::default()).collect();
-        let (own, mut setup) = (places.clone(), setup());
+        let own = places.clone();
+        let mut setup = setup();
         setup.founders = voters;
         let open = move |node: NodeId| OnDisk::new(own[node.0 as usize].open());
         let mut hosts = Cluster::new(&setup, 1, open, None).unwrap();

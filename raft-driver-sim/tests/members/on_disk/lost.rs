@@ -35,7 +35,8 @@ fn a_member_that_fell_back_to_its_last_sync_offers_an_export() {
 
 #[test]
 fn a_trace_shows_the_term_that_is_offered_with_an_export() {
-    let (places, mut recorder) = (initial_places(), Recorder::default());
+    let places = initial_places();
+    let mut recorder = Recorder::default();
     let open = |node: NodeId| OnDisk::new(places[node.0 as usize].open());
     let mut hosts = Cluster::new(&setup(), 1, open, Some(&mut recorder)).unwrap();
     hosts.compare_by(|replica| Ok(replica.state().fingerprint().unwrap().unwrap()));

@@ -106,7 +106,8 @@ fn the_database_of_another_cluster_is_kept_however_its_node_starts() {
 fn a_database_that_is_swapped_during_a_healing_is_kept() {
     let mut other = Test::new(2);
     other.insert(C, 3);
-    let (foreign, mut test) = (other.place(C).get(), Test::with_rows(3));
+    let foreign = other.place(C).get();
+    let mut test = Test::with_rows(3);
     let own = test.place(C).get();
     test.wipe_beside(C, own.clone());
     let is_admitted = |cluster: &mut Cluster<'_, OnDisk<List>>| {

@@ -21,8 +21,10 @@ impl<S: Storage<Command = u8, Answer = usize> + 'static> Site<S> {
             rows: vec![INITIAL_ROW; 2],
             ..Tables::default()
         });
-        let (own, mut setup) = (places.clone(), setup());
-        (setup.founders, setup.spares) = (voters, 4 - voters);
+        let own = places.clone();
+        let mut setup = setup();
+        setup.founders = voters;
+        setup.spares = 4 - voters;
         let open = move |node: NodeId| wrap(own[node.0 as usize].open());
         let mut hosts = Cluster::new(&setup, 1, open, None).unwrap();
         let others = |node| (0..voters as u64).map(NodeId).filter(move |id| *id != node);

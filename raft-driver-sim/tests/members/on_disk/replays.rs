@@ -34,7 +34,8 @@ fn the_entries_that_an_earlier_replay_has_applied_stay_unconfirmed() {
     test.hosts.propose(former, &7).unwrap();
     test.hosts.run_for(T).unwrap();
     let history = stop(&mut test, former);
-    let (place, last) = (test.place(former), history.last().index.0);
+    let place = test.place(former);
+    let last = history.last().index.0;
     let unconfirmed = [ReplayWarning::Unconfirmed(LogIndex(commit + 1))];
     for (index, rows, expected) in [
         (commit, 2, &[][..]),

@@ -124,7 +124,8 @@ fn without_a_hint_the_space_that_commands_have_taken_tells_the_size_in_ci() {
 /// Returns a follower whose database has run out of space with a full backlog.
 fn with_blocked_follower(export_error: Option<ExportError>) -> (Test, NodeId) {
     let mut setup = setup();
-    (setup.limits.log, setup.limits.backlog) = (1 << 20, 500);
+    setup.limits.log = 1 << 20;
+    setup.limits.backlog = 500;
     let mut test = Test::with_setup(&setup, initial_places(), 1);
     for place in &test.places {
         place.0.borrow_mut().export_error = export_error;
@@ -153,7 +154,8 @@ fn a_follower_whose_database_is_full_receives_an_export_despite_its_backlog_in_c
 #[test]
 fn the_backlog_of_a_full_database_is_limited_even_if_a_deletion_needs_that_follower() {
     let (mut test, follower) = with_blocked_follower(Some(ExportError::Pin));
-    let (leader, last) = (test.hosts.leader().unwrap(), test.status(follower).last);
+    let leader = test.hosts.leader().unwrap();
+    let last = test.status(follower).last;
     let third = others(leader).into_iter().find(|other| *other != follower);
     test.hosts.crash(third.unwrap(), Crash::Kill);
     test.hosts.propose(leader, &POP).unwrap();
@@ -189,8 +191,10 @@ fn a_leader_whose_database_stays_full_is_neither_ready_nor_overloaded() {
 
 /// A cluster with this many initial rows, whose log can be larger than an export.
 fn with_long_log(rows: usize, wire: bool) -> Test {
-    let (mut setup, places) = (setup(), initial_places());
-    (setup.limits.log, setup.wire) = (32_000, wire);
+    let mut setup = setup();
+    let places = initial_places();
+    setup.limits.log = 32_000;
+    setup.wire = wire;
     for place in &places {
         place.replace(Tables {
             rows: vec![INITIAL_ROW; rows],
@@ -265,7 +269,8 @@ fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database() {
     let log = |dir: &SimDir| dir.files("log/").iter().map(|file| file.1).sum::<u64>();
     for loses_database in [false, true] {
         let (mut test, follower) = with_follower_without_a_byte(true, false);
-        let (leader, before) = (test.hosts.leader().unwrap(), log(test.hosts.disk(follower)));
+        let leader = test.hosts.leader().unwrap();
+        let before = log(test.hosts.disk(follower));
         test.insert(leader, 1);
         let is_deleted = |cluster: &mut Cluster<'_, _>| log(cluster.disk(follower)) < before / 2;
         assert!(test.hosts.run_until(TIMEOUT, is_deleted).unwrap());

@@ -67,7 +67,8 @@ impl Storage for Program {
 
 #[test]
 fn members_that_have_switched_and_members_that_have_not_heal_each_other() {
-    let (places, switched) = (initial_places(), Cell::new(0));
+    let places = initial_places();
+    let switched = Cell::new(0);
     let open = |node: NodeId| match (places[node.0 as usize].open(), node.0 < switched.get()) {
         (list, true) => Program::New(OnDisk::new(list)),
         (list, false) => Program::Old(Saving(list)),

@@ -56,7 +56,8 @@ impl Clients {
     }
 
     pub(super) fn call_patiently(&mut self, cluster: &mut Nodes, bytes: usize) {
-        let (timeout, retries) = (LONGEST_TIMEOUT, 0);
+        let timeout = LONGEST_TIMEOUT;
+        let retries = 0;
         self.attempt(
             cluster,
             Call {
@@ -93,7 +94,8 @@ impl Clients {
             for _ in 0..rate / TICKS_PER_SECOND {
                 self.arrivals += 1;
                 let timeout = self.timeouts[self.arrivals % self.timeouts.len()];
-                let (bytes, retries) = (COMMAND_BYTES, self.retries);
+                let bytes = COMMAND_BYTES;
+                let retries = self.retries;
                 self.attempt(
                     cluster,
                     Call {

@@ -99,7 +99,8 @@ const MIXED: &[Duration] = &[
 ];
 /// What is left of a deadline: from 0.1 to 3.3 s, in no order.
 const SPREAD: &[Duration] = &{
-    let (mut all, mut at) = ([Duration::ZERO; 17], 0);
+    let mut all = [Duration::ZERO; 17];
+    let mut at = 0;
     while at < all.len() {
         all[at] = Duration::from_millis(100 + 200 * (at * 7 % all.len()) as u64);
         at += 1;
@@ -263,7 +264,8 @@ fn check(row: Row, policy: Policy) -> u32 {
     service.suffer(trigger);
     service.clients.failures.clear();
     let mut last_failure = 0;
-    let (mut second, mut served) = (0, 0);
+    let mut second = 0;
+    let mut served = 0;
     while second < COMPARED_SECONDS
         || must_recover.is_some() && second < last_failure + QUIET_SECONDS
     {
@@ -278,7 +280,8 @@ fn check(row: Row, policy: Policy) -> u32 {
             served = service.clients.served;
         }
     }
-    let (logged, submitted) = (service.log_bytes(), service.clients.submitted_bytes);
+    let logged = service.log_bytes();
+    let submitted = service.clients.submitted_bytes;
     let text = format!("{row:?}, {policy:?}: {logged} of {submitted} bytes");
     assert!(logged <= MAX_LOG_GROWTH * submitted, "{text}");
     served

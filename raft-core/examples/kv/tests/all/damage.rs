@@ -20,7 +20,8 @@ fn empty_directory() -> Simulated {
 
 /// Returns the log of a single voter, and the offset at which its last sync began to write.
 fn log_of_several_syncs() -> kv_example::Result<(Vec<u8>, usize)> {
-    let (directory, id) = (empty_directory(), NodeId(1));
+    let directory = empty_directory();
+    let id = NodeId(1);
     let first = Record::bootstrap(id, &[(id, "address")], encode(&Store::default())?)?;
     let (storage, records) = Storage::open(directory.clone(), Some(first))?;
     let node = Node::restore(
@@ -30,7 +31,8 @@ fn log_of_several_syncs() -> kv_example::Result<(Vec<u8>, usize)> {
         records,
     )?;
     let mut service = Service::new(node, storage);
-    let (mut now, mut last_sync) = (Duration::ZERO, 0);
+    let mut now = Duration::ZERO;
+    let mut last_sync = 0;
     for _ in 0..STEPS {
         match service.poll(|| now)? {
             Some(Output::Spawn(job)) => {
@@ -66,7 +68,8 @@ fn load(log: &[u8]) -> Result<usize, String> {
 #[test]
 fn damage_is_an_error_unless_a_crash_can_have_caused_it() {
     let (log, last_sync) = log_of_several_syncs().expect("the node runs");
-    let (all, synced) = (load(&log).unwrap(), load(&log[..last_sync]).unwrap());
+    let all = load(&log).unwrap();
+    let synced = load(&log[..last_sync]).unwrap();
     assert!(3 < synced && synced < all, "{synced} of {all} records");
     for offset in 0..log.len() {
         let mut damaged = log.clone();

@@ -57,7 +57,9 @@ fn a_node_calls_a_silent_peer_until_it_responds() {
 
 #[test]
 fn a_replayed_call_gets_one_shorter_response_and_does_not_block_the_caller() {
-    let (mut pair, old, source) = (unknown_caller(), address(NodeId(8)), address(NodeId(9)));
+    let mut pair = unknown_caller();
+    let old = address(NodeId(8));
+    let source = address(NodeId(9));
     let recording = call(&mut pair.a, old);
     pair.is_cut = true;
     pair.b.endpoint.set_address(Some(&address(B).to_string()));
@@ -99,7 +101,8 @@ fn a_caller_is_not_heard_once_the_member_has_another_address_for_its_id() {
         name_caller(&mut pair, address(A), false);
         pair.pass(T / 10);
         pair.assert_carries(b"heard");
-        let (datagrams, moved) = (&mut pair.b.endpoint.datagrams, pair.now);
+        let datagrams = &mut pair.b.endpoint.datagrams;
+        let moved = pair.now;
         datagrams.set_peers(moved, &[(A, other.parse().unwrap())], |_| {});
         pair.pass(T * 4);
         let peer = pair.b.endpoint.peers().next().unwrap();
@@ -125,7 +128,8 @@ fn a_call_reports_the_new_address_of_a_former_member_once_it_is_silent() {
 #[test]
 fn a_call_needs_the_key_the_same_initial_members_and_a_unicast_address() {
     let mut pair = unknown_caller();
-    let (mut thief, mut foreign) = (settings(A, &[B]), settings(A, &[B]));
+    let mut thief = settings(A, &[B]);
+    let mut foreign = settings(A, &[B]);
     thief.keys = Some(keyring(&[2]));
     foreign.identity = Identity::new("test", A, Membership::new(&[A]).unwrap());
     let mut refused = Vec::from(
@@ -153,7 +157,8 @@ fn a_call_needs_the_key_the_same_initial_members_and_a_unicast_address() {
 fn a_release_without_calls_drops_them_without_a_warning_or_response() {
     let mut pair = Pair::connected();
     pair.pass(T / 2);
-    let (call, old) = (call(&mut pair.a, address(A)), &mut pair.b.endpoint);
+    let call = call(&mut pair.a, address(A));
+    let old = &mut pair.b.endpoint;
     assert_ne!(call[0] & 0x40, 0, "QUIC's fixed bit");
     old.channels
         .receive(pair.now, &call, address(A), &mut old.datagrams);

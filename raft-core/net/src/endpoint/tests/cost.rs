@@ -32,7 +32,8 @@ fn eight_frames_share_an_acknowledgment() {
 
 #[test]
 fn nonces_have_their_own_generator_and_differ_between_clones() {
-    let (settings, mut nonces) = (settings(A, &[B]), BTreeSet::new());
+    let settings = settings(A, &[B]);
+    let mut nonces = BTreeSet::new();
     for content in [1, 2].map(|copy| with_checksum(copy, 20)) {
         let mut counter = Counter(0);
         let random = move |buffer: &mut [u8]| {

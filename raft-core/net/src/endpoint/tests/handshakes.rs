@@ -33,10 +33,8 @@ fn handshakes_and_messages_arrive_only_within_their_size_limits_and_while_fresh(
     let handshakes =
         [0, 420, 421, 4096, 4097].map(|length| (Packet::Hello(bytes(length)), length <= 4096));
     for (packet, fits) in messages.into_iter().chain(handshakes) {
-        let (datagrams, expected) = (
-            datagrams_of(&mut pair, &packet),
-            fits.then(|| packet.clone()),
-        );
+        let datagrams = datagrams_of(&mut pair, &packet);
+        let expected = fits.then(|| packet.clone());
         assert_eq!(Packet::from_bytes(packet.to_bytes()), expected);
         for expected in [expected, None] {
             for datagram in datagrams.iter().rev() {

@@ -108,7 +108,8 @@ fn the_response_to_a_former_cluster_does_not_make_its_frames_fresh() {
 
 #[test]
 fn handshakes_through_a_detour_are_marked_and_nothing_passes_after_its_end() {
-    let (mut pair, handshake) = (moved(), Bytes::from("handshake"));
+    let mut pair = moved();
+    let handshake = Bytes::from("handshake");
     pair.b.packets.clear();
     pair.send(Packet::Hello(handshake.clone()));
     pair.pass(T / 4);
@@ -237,7 +238,8 @@ fn two_peers_that_have_both_moved_find_each_other_through_a_third() {
         for _ in 0..10 * timeouts {
             now += T / 10;
             for from in 0..3 {
-                let (node, mut sent) = (&mut nodes[from], Vec::new());
+                let node = &mut nodes[from];
+                let mut sent = Vec::new();
                 for to in ids {
                     node.endpoint.send(now, to, HEARTBEAT);
                     let handshake = Packet::Hello(Bytes::from("handshake"));

@@ -366,7 +366,8 @@ fn attempts_to_reconnect_are_frequent_only_at_first() {
     let mut net = Net::over_tcp();
     net.b.has_tcp = false;
     let mut attempts_within = |time| {
-        let (before, end) = (net.a.sockets.opened, net.now + time);
+        let before = net.a.sockets.opened;
+        let end = net.now + time;
         while net.now < end {
             for id in take(&mut net.a.sockets.open).into_keys() {
                 net.a.node.endpoint.closed(id);

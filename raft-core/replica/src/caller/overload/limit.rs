@@ -120,7 +120,8 @@ impl Limit {
         if sample.since < self.lowered {
             return;
         }
-        let (pace, in_flight) = (sample.pace(now), sample.in_flight);
+        let pace = sample.pace(now);
+        let in_flight = sample.in_flight;
         let patience = round_trip.patience(self.patience);
         let is_close = sample.age(now) > patience * 2 / 3;
         let growth = if with_margin(pace) < self.best_pace {
@@ -135,7 +136,8 @@ impl Limit {
         // A few cheap commands, or a retry whose first copy has run, say little about many more.
         let commands = in_time.clamp(in_flight + in_flight.div_ceil(growth), 2 * in_flight);
         if commands > self.commands {
-            (self.commands, self.raised) = (commands, now);
+            self.commands = commands;
+            self.raised = now;
         }
     }
 }

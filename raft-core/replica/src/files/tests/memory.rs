@@ -188,7 +188,8 @@ impl File for (Memory, usize) {
         let mut content = self.0.content();
         let taken = content.free_space.unwrap_or(usize::MAX).min(bytes.len());
         let file = &mut content.files[self.1];
-        let (begin, end) = (offset as usize, offset as usize + taken);
+        let begin = offset as usize;
+        let end = offset as usize + taken;
         assert!(begin <= file.cache.len(), "no file has a hole");
         file.cache.resize(file.cache.len().max(end), 0);
         file.cache[begin..end].copy_from_slice(&bytes[..taken]);
@@ -214,7 +215,8 @@ impl File for (Memory, usize) {
     fn sync(&self) -> io::Result<()> {
         let mut content = self.0.content();
         content.count_sync()?;
-        let (fails, file) = (content.sync_fails, &mut content.files[self.1]);
+        let fails = content.sync_fails;
+        let file = &mut content.files[self.1];
         if std::mem::take(&mut file.is_dirty) {
             if fails {
                 return Err(ErrorKind::StorageFull.into());

@@ -207,7 +207,8 @@ fn a_frame_that_replaces_zeros_may_lose_any_sectors() {
     let (memory, mut disk, mut log) = create();
     disk.files_mut().zero_up_to(64_000);
     disk.write(&mut batch(&mut log, 0, 1, 2, 1)).unwrap();
-    let (kept, old) = (log.clone(), memory.files()[&name(1)].clone());
+    let kept = log.clone();
+    let old = memory.files()[&name(1)].clone();
     disk.write(&mut batch(&mut log, 2, 1, 18, 100)).unwrap();
     let new = memory.files()[&name(1)].clone();
     assert_eq!(old.len(), new.len());
@@ -258,7 +259,8 @@ fn last_with(memory: &Memory, snapshot: LogPosition) -> Option<LogPosition> {
 /// Entries 1 to 10 of term 2 in five frames and several segments, and the end of each frame.
 fn five_frames() -> (Memory, Vec<(u64, u64)>) {
     let (memory, disk, mut log) = create();
-    let (mut disk, mut ends) = (disk.with_segments_of(190), Vec::new());
+    let mut disk = disk.with_segments_of(190);
+    let mut ends = Vec::new();
     for after in [0, 2, 4, 6, 8] {
         disk.write(&mut batch(&mut log, after, 2, 2, 1)).unwrap();
         ends.push(disk.end());

@@ -134,7 +134,8 @@ fn a_changed_byte_in_a_snapshot_is_noticed() {
 #[test]
 fn a_mixture_of_two_snapshots_is_thrown_away() {
     let [first, second] = ["first", "other"].map(|text| write(&folder().1, 9, text));
-    let ((memory, receiver), split) = (folder(), first.len() - 20);
+    let (memory, receiver) = folder();
+    let split = first.len() - 20;
     let mixed = receive(
         &receiver,
         &[&first[..split], &second[split..]].concat(),
@@ -149,7 +150,8 @@ fn a_mixture_of_two_snapshots_is_thrown_away() {
 /// As a snapshot, the file would make the node vote after a restart, without the entries that it had confirmed.
 #[test]
 fn a_voter_that_joins_again_gets_no_snapshot() {
-    let (file, (_, receiver)) = (write(&folder().1, 9, "text"), folder());
+    let file = write(&folder().1, 9, "text");
+    let (_, receiver) = folder();
     for (joining, is_refused) in [(1, true), (99, false)] {
         let finished = receive(&receiver, &file, Some(NodeId(joining)));
         assert_eq!(
@@ -163,7 +165,8 @@ fn a_voter_that_joins_again_gets_no_snapshot() {
 #[test]
 fn a_snapshot_travels_in_pieces() {
     let text = "text".repeat(500_000);
-    let (file, (memory, receiver)) = (write(&folder().1, 9, &text), folder());
+    let file = write(&folder().1, 9, &text);
+    let (memory, receiver) = folder();
     receiver
         .receive(at(2, 9), 0)
         .unwrap()

@@ -135,7 +135,8 @@ fn what_restarts_on_a_full_disk_have_borrowed_is_put_back() {
         let disk = Disk::default();
         disk.filled();
         for start in 0..restarts {
-            let (dir, before) = (disk.start(), disk.spare());
+            let dir = disk.start();
+            let before = disk.spare();
             let is_written = write(&dir, &start.to_string(), 100).is_ok();
             assert_eq!(is_written, before >= 500);
             assert_eq!(disk.spare(), before.saturating_sub(500));
@@ -167,7 +168,8 @@ fn a_lane_that_finds_another_one_resizing_the_files_releases_no_more_than_it_nee
     for restocks in [false, true] {
         let disk = Disk::default();
         let dir = disk.filled();
-        let ((begin, begun), (finish, finished)) = (mpsc::channel(), mpsc::channel());
+        let (begin, begun) = mpsc::channel();
+        let (finish, finished) = mpsc::channel();
         *disk.interruption.lock().unwrap() = Some(Box::new(move || {
             begin.send(()).unwrap();
             // The other lane has to wait for this one, so it finishes here only if it does not.

@@ -10,7 +10,9 @@ use crate::log::Batch;
 impl Arbitrary for Step {
     fn arbitrary(g: &mut Gen) -> Self {
         let mut below = |most: u64| u64::arbitrary(g) % most;
-        let (kind, few, fewer) = (below(12), below(5), below(3));
+        let kind = below(12);
+        let few = below(5);
+        let fewer = below(3);
         match kind {
             0 => Step::Delete(few),
             1 => Step::Install(few),

@@ -71,7 +71,8 @@ fn a_write_with_missing_sectors_is_cut_off() {
     let zeros = Some(vec![0; 3_000]);
     let commands = vec![zeros, Some(vec![1; 1_500]), None];
     let mut both = Both::after(&[write(0, 1, &["a"])]);
-    let (before, begin) = (both.log.clone(), both.disk.files().memory.files[&1].len());
+    let before = both.log.clone();
+    let begin = both.disk.files().memory.files[&1].len();
     both.take(&Step::Write(0, 1, commands))
         .expect("a disk without faults");
     let files = both.disk.files();
@@ -105,7 +106,8 @@ fn a_write_with_missing_sectors_is_cut_off() {
 fn an_entry_that_holds_the_log_is_torn_like_any_other() {
     let mut both = Both::after(&[write(0, 1, &["a"]), write(0, 0, &["b"])]);
     both.disk = both.disk.with_segments_of(u64::MAX);
-    let (before, copy) = (both.log.clone(), both.disk.files().memory.files[&1].clone());
+    let before = both.log.clone();
+    let copy = both.disk.files().memory.files[&1].clone();
     let begin = copy.len();
     both.take(&Step::Write(0, 0, vec![Some(copy)]))
         .expect("a disk without faults");
@@ -139,10 +141,8 @@ fn a_missing_file_is_noticed() {
     }
     // Two files have swapped names.
     let mut damaged = files.clone();
-    let (first, second) = (
-        files.memory.files[&1].clone(),
-        files.memory.files[&2].clone(),
-    );
+    let first = files.memory.files[&1].clone();
+    let second = files.memory.files[&2].clone();
     damaged.memory.files.extend([(1, second), (2, first)]);
     assert!(matches!(open(&damaged), Err(OpenError::Damaged(_))));
     assert!(matches!(open(&Faulty::default()), Err(OpenError::Absent)));

@@ -73,7 +73,8 @@ impl Both {
 
     /// The append of a step that has one.
     fn append_of(&self, step: &Step) -> Option<(Append, Vec<Option<Vec<u8>>>)> {
-        let (base, last) = (self.log.base(), self.log.last());
+        let base = self.log.base();
+        let last = self.log.last();
         let (replaced, higher, change, commands) = match step {
             Step::Write(replaced, higher, commands) => (*replaced, *higher, None, commands.clone()),
             Step::Members(change) => (0, 0, Some(*change), vec![None]),
@@ -100,7 +101,8 @@ impl Both {
             self.log.write(&append, commands);
             return self.disk.write(&mut batch);
         }
-        let (base, last) = (self.log.base(), self.log.last());
+        let base = self.log.base();
+        let last = self.log.last();
         match step {
             Step::Delete(count) => {
                 let through = LogIndex((base.index.0 + count).min(last.index.0));

@@ -37,7 +37,8 @@ impl AddressBook {
         address: Option<&String>,
         purpose: Purpose,
     ) -> Option<Update> {
-        let (before, mut addresses) = (self.incarnation(cx, id), self.addresses(cx));
+        let before = self.incarnation(cx, id);
+        let mut addresses = self.addresses(cx);
         let mut incarnation = incarnation.filter(|incarnation| Some(*incarnation) != before);
         let is_changed = incarnation.is_some() || purpose != self.purpose(cx, id);
         if !is_changed && address.is_none_or(|address| self.stored(id) == Some(address)) {

@@ -79,7 +79,8 @@ mod tests {
     use super::*;
 
     fn cost_of_clone(earlier_jobs: &[u64], end: u64) -> Cost {
-        let (mut time, ms) = (CloneTime::default(), Duration::from_millis);
+        let mut time = CloneTime::default();
+        let ms = Duration::from_millis;
         time.begin(ms(0));
         earlier_jobs
             .iter()
@@ -90,7 +91,8 @@ mod tests {
 
     #[test]
     fn a_hiccup_does_not_end_the_comparisons_for_good() {
-        let (mut time, seconds) = (CloneTime::default(), Duration::from_secs);
+        let mut time = CloneTime::default();
+        let seconds = Duration::from_secs;
         time.begin(seconds(0));
         time.end(seconds(1));
         assert_eq!(time.cost(seconds(10_000)), Cost::High(seconds(1)));

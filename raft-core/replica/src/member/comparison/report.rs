@@ -46,7 +46,8 @@ fn log(
     confirmed: &BTreeSet<NodeId>,
     found: &[NodeId],
 ) {
-    let (node, index) = (cx.id.0, comparison.index.0);
+    let node = cx.id.0;
+    let index = comparison.index.0;
     let was_reported = |id: &&NodeId| divergence.of(cx, **id) != DivergenceStatus::Clear;
     let cleared = list(confirmed.iter().filter(was_reported));
     if !cleared.is_empty() {
@@ -77,7 +78,8 @@ impl Report {
         }
         self.latest = Some((round, comparison.clone()));
         let voters = cx.state().membership().voters().collect();
-        let (mut confirmed, mut found) = (comparison.confirmed(&voters), comparison.differing());
+        let mut confirmed = comparison.confirmed(&voters);
+        let mut found = comparison.differing();
         // A state that has spread from the minority must not outvote the last correct copy.
         let has_spread = !confirmed.is_empty()
             && confirmed
@@ -123,10 +125,8 @@ impl Report {
 
     /// The receiver of a snapshot has the divergence status of its sender, unless its own is worse.
     pub(super) fn state_received(&mut self, cx: &mut Context, from: NodeId) {
-        let (divergence_status, mut differences) = (
-            self.divergence.of(cx, from),
-            self.divergence.differences.clone(),
-        );
+        let divergence_status = self.divergence.of(cx, from);
+        let mut differences = self.divergence.differences.clone();
         if divergence_status == DivergenceStatus::Clear {
             return;
         }

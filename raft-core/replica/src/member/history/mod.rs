@@ -72,8 +72,8 @@ impl History {
         let log = match ReadLog::read(&dir, files, &cluster, id) {
             Ok((log, outline)) => Log::Intact(log, outline),
             Err(error @ StoreError::LogDamaged(..)) => {
-                let (cause, newest) =
-                    (error.cause(), Snapshots(Arc::clone(&dir)).newest_if_whole());
+                let cause = error.cause();
+                let newest = Snapshots(Arc::clone(&dir)).newest_if_whole();
                 let (snapshot, _) = newest.ok_or(error)?;
                 Log::Damaged { cause, snapshot }
             }
@@ -130,7 +130,8 @@ impl History {
     pub fn entries<S: StateMachine>(
         &self,
     ) -> impl Iterator<Item = Result<HistoryEntry<S::Command>, ReplayError>> + use<S> {
-        let (mut reader, commit) = (Some(Reader::after(self, self.base())), self.commit);
+        let mut reader = Some(Reader::after(self, self.base()));
+        let commit = self.commit;
         let all = iter::from_fn(move || {
             let next = reader.as_mut()?.next().transpose()?;
             Some(next.inspect_err(|_| reader = None))

@@ -84,7 +84,8 @@ impl History {
         earliest: LogPosition,
         index: Option<LogIndex>,
     ) -> Result<(), ReplayError> {
-        let (first, last) = (following(earliest.index), following(self.last().index));
+        let first = following(earliest.index);
+        let last = following(self.last().index);
         match (
             index.filter(|index| !(first..=last).contains(index)),
             &*self.log,
@@ -121,7 +122,8 @@ impl History {
         replica: &mut Replica<S>,
         index: Option<LogIndex>,
     ) -> Result<LogPosition, ReplayError> {
-        let (position, disk) = (replica.position(), self.disk()?);
+        let position = replica.position();
+        let disk = self.disk()?;
         let mark = Some(replayed_disk(disk.unwrap_or_default()));
         let is_own = [None, disk, mark].contains(&replica.disk());
         if !(is_own && replica.has_contents() && self.contains(position)) {
@@ -138,7 +140,8 @@ impl History {
 
     /// The states from which the log continues, the newest first.
     fn origins(&self) -> Result<Vec<Origin>, ReplayError> {
-        let (files, mut positions) = (Snapshots(Arc::clone(&self.dir)), self.snapshots()?);
+        let files = Snapshots(Arc::clone(&self.dir));
+        let mut positions = self.snapshots()?;
         // Loading a damaged one reports its damage.
         let is_empty = |position| {
             files.header(position).is_ok_and(|snapshot| {
@@ -221,7 +224,8 @@ impl<S: Storage> Replay<S> {
         let before = self.position;
         let outcomes = self.apply_next()?;
         if let Err(error) = self.commit().and_then(|()| self.check_usable()) {
-            (self.position, self.has_failed) = (before, true);
+            self.position = before;
+            self.has_failed = true;
             return Err(error);
         }
         let result = |outcome| match outcome {
@@ -256,7 +260,8 @@ impl<S: Storage> Replay<S> {
         self.has_failed = true;
         let outcomes = request.map(|request| self.replica.apply(position, &request));
         let outcomes = outcomes.transpose().map_err(ReplayError::Apply)?;
-        (self.position, self.has_failed) = (position, false);
+        self.position = position;
+        self.has_failed = false;
         Ok(outcomes.unwrap_or_default())
     }
 

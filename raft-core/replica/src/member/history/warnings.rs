@@ -75,7 +75,8 @@ pub(super) fn warnings(
     applied: LogIndex,
     has_run: &dyn Fn(SessionId, u64) -> bool,
 ) -> Result<Vec<ReplayWarning>, ReplayError> {
-    let (files, mut later) = (Snapshots(history.dir.clone()), history.snapshots()?);
+    let files = Snapshots(history.dir.clone());
+    let mut later = history.snapshots()?;
     later.retain(|position| position.index > through && files.header(*position).is_ok());
     let snapshot = later
         .first()

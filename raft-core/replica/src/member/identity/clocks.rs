@@ -38,7 +38,9 @@ impl Clocks {
         let (Some(own), Some(theirs)) = (cx.wall_clock.millis(cx.now), theirs) else {
             return;
         };
-        let (node, peer, timeout) = (cx.id.0, from.0, cx.election_timeout());
+        let node = cx.id.0;
+        let peer = from.0;
+        let timeout = cx.election_timeout();
         let difference = Duration::from_millis(theirs.abs_diff(own));
         // The handshake's travel time makes the peer seem behind. On a link that works, it is less than an election timeout.
         let (skew, peer_is) = if theirs > own {

@@ -391,7 +391,8 @@ impl Admission {
             .check_local_state(cx, book)
             .and_then(|decision| self.carry_out(cx, state_writer, book, decision));
         if !state_writer.is_writing() && !matches!(self.pending, Pending::Reset(_)) {
-            let (now, delay) = (cx.now, cx.election_timeout());
+            let now = cx.now;
+            let delay = cx.election_timeout();
             let is_peer = |id| book.of_peer(id).is_some();
             self.moves.expire(now, delay, &mut cx.gate, is_peer);
             book.on_membership(cx);

@@ -126,7 +126,8 @@ impl Moves {
             .filter(|successor| successor.remaining_seconds > 0)
         {
             let remaining = Duration::from_secs(named.remaining_seconds.into());
-            let (process, until) = (named.process, now + remaining.min(times::DETOUR_TIME));
+            let process = named.process;
+            let until = now + remaining.min(times::DETOUR_TIME);
             // This member may have missed a restart, but the sender may have too.
             let is_later = |known: &Restart| match *known {
                 Restart::Stopped { process: own, at } => {

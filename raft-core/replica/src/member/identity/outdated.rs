@@ -69,7 +69,8 @@ impl OutdatedPeers {
         suspect.last_heard = cx.now;
         if !suspect.is_refused && cx.since(suspect.first_heard) >= patience {
             suspect.is_refused = true;
-            let (node, peer) = (cx.id.0, from.0);
+            let node = cx.id.0;
+            let peer = from.0;
             error!(event = "outdated_peer", node, peer, remedy = REMEDY);
         }
         if suspect.is_refused {

@@ -97,7 +97,8 @@ impl LocalNode<'_> {
     pub(super) fn on_handshake(&self, from: NodeId, handshake: &Handshake) -> Option<Decision> {
         use DiskStatus::{Admitted, Diverged, Empty, Lost, Retired};
 
-        let (own, theirs) = (self.disk_identity, &handshake.disk_identity);
+        let own = self.disk_identity;
+        let theirs = &handshake.disk_identity;
         let is_fenced = own.effective_cluster_id() == theirs.effective_cluster_id()
             && handshake.fenced == Some(own.incarnation);
         match (own.status, theirs.status) {
@@ -289,7 +290,8 @@ impl LocalNode<'_> {
     /// without a log, one of 0.1.0, or one that `Start::Found` has made up to 0.2.0. Such members remember the
     /// first disk that they see for each node id, and merge these provisional records until the leader commits one.
     fn without_cluster_id(&self, from: NodeId, handshake: &Handshake) -> Option<Decision> {
-        let (own, theirs) = (self.disk_identity, &handshake.disk_identity);
+        let own = self.disk_identity;
+        let theirs = &handshake.disk_identity;
         if let Some(disk_identity) = self
             .as_initial_disk(theirs)
             .or_else(|| self.as_admitted_disk(handshake))

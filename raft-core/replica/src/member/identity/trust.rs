@@ -71,7 +71,8 @@ impl Admission {
         theirs: &DiskIdentity,
     ) -> bool {
         let own = &self.disk_identity;
-        let (mut disk, mut incarnation) = (theirs.disk_id(), Some(theirs.incarnation));
+        let mut disk = theirs.disk_id();
+        let mut incarnation = Some(theirs.incarnation);
         if theirs.cluster_id != own.cluster_id && !theirs.former_cluster_ids.is_empty() {
             if theirs.is_rehearsal() {
                 return false;

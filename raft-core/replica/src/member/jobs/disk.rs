@@ -165,7 +165,8 @@ impl Disk {
 
     /// Returns whether the file was written. It must not take the space that elections need.
     fn write_small_file(&self, write: impl FnOnce(&dyn Dir) -> io::Result<()>) -> bool {
-        let (dir, floor) = (&*self.snapshots.0, self.reserve.elections());
+        let dir = &*self.snapshots.0;
+        let floor = self.reserve.elections();
         dir.free().is_ok_and(|free| free > floor) && write(dir).is_ok()
     }
 
@@ -181,7 +182,8 @@ impl Disk {
                 }
             }
             Renew::CreateLog(new, record) => {
-                let ((settings, initial_members), seed) = (*new.clone(), record.disk.0);
+                let (settings, initial_members) = *new.clone();
+                let seed = record.disk.0;
                 record.write(&**dir)?;
                 self.log = Some(
                     UnopenedLog::New(SegmentFiles::new(Arc::clone(dir), seed), initial_members)
@@ -211,7 +213,8 @@ impl Disk {
         probe: Option<u64>,
     ) -> io::Result<Finished> {
         let measures = self.prepare_log_task(measures, probe);
-        let (votes, elections) = (self.reserve.votes(), self.reserve.elections());
+        let votes = self.reserve.votes();
+        let elections = self.reserve.elections();
         let log = self
             .log
             .as_mut()

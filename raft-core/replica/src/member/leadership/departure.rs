@@ -131,7 +131,8 @@ impl Departures {
     pub(crate) fn shut_down(&mut self, cx: &Context) {
         self.stop_time = None;
         if let Departure::Planned { .. } = self.own {
-            let (at, next_request) = (cx.now, cx.now);
+            let at = cx.now;
+            let next_request = cx.now;
             self.own = Departure::Leaving { at, next_request };
         }
     }

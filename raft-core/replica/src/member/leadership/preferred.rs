@@ -63,7 +63,8 @@ impl PreferredLeaders {
         if cx.since(since) >= times::PROBATION_TIME {
             self.failures.remove(&old);
         } else if was_better {
-            let (at, mut backoff) = (cx.now, Backoff::default());
+            let at = cx.now;
+            let mut backoff = Backoff::default();
             if let Some(earlier) = self.failures.get(&old) {
                 backoff = earlier.backoff;
                 backoff.double();
@@ -71,7 +72,8 @@ impl PreferredLeaders {
             let failure = Failure { at, backoff };
             self.failures.insert(old, failure);
             cx.mark(Marker::TakeBackDelayed);
-            let (peer, wait) = (old.0, failure.wait().as_secs_f64());
+            let peer = old.0;
+            let wait = failure.wait().as_secs_f64();
             info!(event = "take_back_delayed", node = cx.id.0, peer, wait);
         }
     }

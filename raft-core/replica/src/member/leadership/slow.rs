@@ -88,7 +88,8 @@ impl Streak {
     }
 
     fn after_slow_sync(mut self, now: Duration, took: Duration) -> Streak {
-        (self.latest_slow, self.latest) = (now, now);
+        self.latest_slow = now;
+        self.latest = now;
         self.slow_syncs = self.slow_syncs.saturating_add(1);
         self.slow_time += took;
         self.surplus = (self.surplus + took).min(MAX_SLOW_SYNCS * self.mean_slow_sync());

@@ -104,7 +104,8 @@ impl Reason {
     }
 
     fn log(self, cx: &Context, to: NodeId) {
-        let (node, to) = (cx.id.0, to.0);
+        let node = cx.id.0;
+        let to = to.0;
         let (marker, reason) = match self {
             Reason::Preferred => return info!(event = "giving_way", node, to),
             Reason::FullDisk(_) => {
@@ -204,8 +205,10 @@ impl Attempts {
             if cx.known_leader() == Some(attempt.to) {
                 attempt.outcome = Outcome::HasLed;
             } else if is_settled && attempt.outcome == Outcome::Unknown {
-                (attempt.outcome, attempt.at) = (Outcome::Failed, cx.now);
-                let (peer, wait) = (attempt.to.0, attempt.pause(cx).as_secs_f64());
+                attempt.outcome = Outcome::Failed;
+                attempt.at = cx.now;
+                let peer = attempt.to.0;
+                let wait = attempt.pause(cx).as_secs_f64();
                 info!(event = "did_not_take_over", node = cx.id.0, peer, wait);
             }
         }
@@ -308,7 +311,8 @@ impl LeadershipState {
             backoff = useless.backoff;
             backoff.double();
         }
-        let (at, outcome) = (cx.now, Outcome::Unknown);
+        let at = cx.now;
+        let outcome = Outcome::Unknown;
         Some(Attempt {
             reason,
             to,

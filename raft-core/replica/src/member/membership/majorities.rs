@@ -118,8 +118,8 @@ fn decide(before: &View, after: &View) -> Result<(), JoinRejected> {
         .into_iter()
         .chain(lists)
     {
-        let ((had_places, had_votes), (places, votes)) =
-            (before.margins(list), after.margins(list));
+        let (had_places, had_votes) = before.margins(list);
+        let (places, votes) = after.margins(list);
         // A list that is short already must not block the changes that an operator needs to correct it.
         let was_enough = had_places > 0 || list.is_none();
         let loses_places = places <= 0 && places < had_places && was_enough;
@@ -182,10 +182,8 @@ mod tests {
 
     #[test]
     fn a_lack_of_places_refuses_a_change_and_a_lack_of_votes_delays_it() {
-        let (short, waits) = (
-            JoinRejected::ShortPeerList(NodeId(0)),
-            JoinRejected::TooFewRejoined,
-        );
+        let short = JoinRejected::ShortPeerList(NodeId(0));
+        let waits = JoinRejected::TooFewRejoined;
         // The voters, the places and the list; then the change, and the result.
         for (before, id, role, result) in [
             (view(0b1, 0b1, 0b111), 1, Role::Waiting, Ok(())),

@@ -66,7 +66,8 @@ impl Transition {
         book: &AddressBook,
         space: &Space,
     ) -> Result<(), ChangeBlocked> {
-        let (id, is_voter) = (self.id, cx.votes(self.id) == Some(true));
+        let id = self.id;
+        let is_voter = cx.votes(self.id) == Some(true);
         let role = match self.change {
             Some(Change::Promote(_)) => Role::Voter,
             _ if self.is_final() || self.purpose == Purpose::ReadReplica => Role::NoPlace,
@@ -138,7 +139,8 @@ impl Transition {
         );
         if self.incarnation.is_none() && self.is_final() && cx.votes(self.id) == Some(true) {
             // Without incarnations, only this entry keeps the id from being used again.
-            let (addresses, removed) = (book.addresses(cx), Some(self.id));
+            let addresses = book.addresses(cx);
+            let removed = Some(self.id);
             return Some(Update {
                 addresses,
                 removed,

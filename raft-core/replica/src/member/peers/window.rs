@@ -43,7 +43,8 @@ mod tests {
 
     #[test]
     fn the_minimum_needs_two_slots_and_expires() {
-        let (mut window, ms) = (Window::default(), Duration::from_millis);
+        let mut window = Window::default();
+        let ms = Duration::from_millis;
         for (now, round_trip, shortest) in [
             (0, 900, None),
             (100, 5, None),

@@ -40,7 +40,8 @@ impl Activation {
 
     /// The version that this leader's next entry activates, if any.
     pub(super) fn due(&self, cx: &Context, book: &AddressBook, applier: &Applier) -> Option<u32> {
-        let (applied, versions) = (applier.applied().through, &applier.applied().versions);
+        let applied = applier.applied().through;
+        let versions = &applier.applied().versions;
         // The first test spares a leader the others, except during an upgrade.
         if announced_by(versions, cx.id) <= versions.active || applied < self.pending {
             return None;
@@ -79,7 +80,8 @@ pub(crate) fn complete(
     status: &mut LogStatus,
 ) {
     let versions = &applier.applied().versions;
-    let (holders, announced) = (book.version_holders(cx), |id| announced_by(versions, id));
+    let holders = book.version_holders(cx);
+    let announced = |id| announced_by(versions, id);
     status.active_version = versions.active;
     status.supported_version = versions.supported;
     let holds = |limit: &u32| versions.is_own_applied && announced(cx.id) <= *limit;

@@ -76,9 +76,8 @@ impl Batching {
 
     /// Whether no commit waits for a follower, because it does not vote or is not among the fastest majority.
     fn is_spare(&self, cx: &Context, id: NodeId) -> bool {
-        let (members, rank) = (cx.state().membership(), |id| {
-            self.followers.get(&id).map(|follower| follower.rank)
-        });
+        let members = cx.state().membership();
+        let rank = |id| self.followers.get(&id).map(|follower| follower.rank);
         let faster = members
             .voters()
             .filter(|other| *other == cx.id || rank(*other) > rank(id));
@@ -105,7 +104,9 @@ impl Batching {
 
     /// Returns the followers that are due to hear the commit index, and the messages that have waited for long enough.
     pub(crate) fn poll(&mut self, cx: &Context) -> (Vec<NodeId>, Vec<(NodeId, AppendEntries)>) {
-        let (commit, mut uninformed, mut due) = (cx.state().commit(), Vec::new(), Vec::new());
+        let commit = cx.state().commit();
+        let mut uninformed = Vec::new();
+        let mut due = Vec::new();
         self.followers.retain(|id, follower| {
             let is_follower = cx.peer(*id).progress().is_some();
             if is_follower && follower.batch_delay.waits_until(cx.now).is_none() {

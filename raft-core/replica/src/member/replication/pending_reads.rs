@@ -103,7 +103,8 @@ mod tests {
 
     #[test]
     fn a_leader_reads_once_it_has_applied_its_commit_index_and_only_within_its_lease() {
-        let (mut reads, view) = (PendingReads::default(), leader_that_has_committed(5));
+        let mut reads = PendingReads::default();
+        let view = leader_that_has_committed(5);
         reads.set_applied(LogIndex(4));
         assert!(!reads.is_latest(&view, Duration::ZERO));
         let (token, input) = reads.begin(&view, Duration::ZERO);

@@ -82,7 +82,8 @@ impl Recent {
     }
 
     pub(crate) fn check(&self) -> Result<(), Violation> {
-        let (count, applying) = (self.entries.len(), self.applying_count);
+        let count = self.entries.len();
+        let applying = self.applying_count;
         ensure(
             self.last.index.0 == self.after.0 + count as u64 && applying <= count,
             "the entries in memory end at the last index",
@@ -107,7 +108,8 @@ impl Recent {
             self.bytes -= size(&replaced);
         }
         self.after = self.after.min(append.after);
-        let (term, change) = (append.entries.term, append.change);
+        let term = append.entries.term;
+        let change = append.change;
         for command in contents {
             let entry = Entry {
                 term,

@@ -169,7 +169,8 @@ impl Snapshots {
 /// A snapshot overwrites the committed entries, so they must first have been [compared](crate::member::identity::lost_writes) with the
 /// leader's. The core repeats its request for the snapshot.
 fn is_history_compared(cx: &Context, leader: NodeId) -> bool {
-    let (commit, term) = (cx.state().commit(), cx.state().current_term());
+    let commit = cx.state().commit();
+    let term = cx.state().current_term();
     let is_compared = |history: &History| history.leads >= Some(term) && history.commit >= commit;
     let history = cx
         .handshakes

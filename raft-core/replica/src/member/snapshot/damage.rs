@@ -39,7 +39,9 @@ impl Snapshots {
     pub(crate) fn export_rejected(&mut self, cx: &mut Context, position: LogPosition, error: &str) {
         // The sender is unknown after a restart.
         let source = self.receiver.source;
-        let (node, peer, index) = (cx.id.0, source.map(|source| source.0), position.index.0);
+        let node = cx.id.0;
+        let peer = source.map(|source| source.0);
+        let index = position.index.0;
         warn!(
             event = "export_rejected",
             node,

@@ -43,7 +43,8 @@ impl Snapshots {
 
     /// Measures the files.
     pub(crate) fn usage(&mut self, cx: &Context, log: &Log) -> Usage {
-        let (snapshot, unsynced) = (self.compaction.length(), log.unsynced() as u64);
+        let snapshot = self.compaction.length();
+        let unsynced = log.unsynced() as u64;
         let is_settled = self.is_settled(log);
         let measured = log.free().saturating_add(unsynced + log.bytes() + snapshot);
         if is_settled {

@@ -56,7 +56,8 @@ impl Snapshots {
             if cx.is_joining() || cx.snapshot_kind.is_missing() || !self.has_state() {
                 return self.refuse_demands(cx, CompactError::NoState);
             }
-            let (snapshot, emptied) = (self.compaction.position(), self.retention.emptied());
+            let snapshot = self.compaction.position();
+            let emptied = self.retention.emptied();
             if snapshot.unwrap_or_default().index < target {
                 if self.compaction.demanded < target {
                     self.refuse_demands(cx, CompactError::SnapshotFailed);

@@ -41,7 +41,9 @@ impl Starved {
         *losses = losses.saturating_add(1);
         if *losses == LOSSES_BEFORE_REPORT {
             cx.mark(Marker::FollowerStarved);
-            let (node, peer, cause) = (cx.id.0, follower.0, Cause::LeaderDiskTooSmall);
+            let node = cx.id.0;
+            let peer = follower.0;
+            let cause = Cause::LeaderDiskTooSmall;
             warn!(event = "disk_too_small", node, peer, %cause, remedy = cause.remedy());
         }
     }

@@ -77,7 +77,8 @@ impl Usage {
 
     /// A state that does not fit twice makes the disk full only after the cleanup, and from then on until it fits.
     pub(crate) fn level(&self, previous: Level) -> Level {
-        let (reserve, headroom) = (self.reserve, self.headroom(self.waiting));
+        let reserve = self.reserve;
+        let headroom = self.headroom(self.waiting);
         let state_fits = self.spare() >= reserve.whole();
         let is_certain = self.cleanup != Cleanup::Pending || previous == Level::Full;
         let cannot_compact = self.cleanup == Cleanup::Failed && headroom < reserve.compact();

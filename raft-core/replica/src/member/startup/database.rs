@@ -62,7 +62,8 @@ pub(super) fn read<S: Storage>(
     let installed = newest.filter(|position| entries.position(position.index) != Some(*position));
     files.check_end(installed.unwrap_or_default().max(entries.last()))?;
 
-    let (covered, own) = (newest.unwrap_or_default(), machine.replica.position());
+    let covered = newest.unwrap_or_default();
+    let own = machine.replica.position();
     let is_current = machine.contains(covered);
     // With a shorter log, a recovery would reuse indexes whose commands the database skips.
     if is_current && own != covered && entries.position(own.index) != Some(own) {

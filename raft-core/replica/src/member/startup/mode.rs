@@ -38,7 +38,8 @@ pub(crate) fn read_state_file(
     dir: &Arc<dyn Dir>,
     random: u64,
 ) -> Result<(StateFile, StartMode), OpenError> {
-    let (root, folder) = (dir.path(""), dir.path(segments::FOLDER));
+    let root = dir.path("");
+    let folder = dir.path(segments::FOLDER);
     let unreadable = StoreError::io("read", &root);
     if let Some(name) = own::foreign_namesake(&**dir).map_err(&unreadable)? {
         return Err(Conflict::ForeignFile(dir.path(&name).display().to_string()).into());

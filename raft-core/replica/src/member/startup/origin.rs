@@ -42,7 +42,8 @@ impl SavedState {
         files: &Opening,
         record: &DiskRecord,
     ) -> Result<StateOrigin, StoreError> {
-        let (origin, id) = (self.origin, files.settings.config.id());
+        let origin = self.origin;
+        let id = files.settings.config.id();
         let identity = files.state.disk_identity();
         let is_allowed = match files.mode {
             StartMode::Empty => true,

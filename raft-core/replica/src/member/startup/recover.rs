@@ -123,7 +123,8 @@ fn recover_as(
     let above_log = term_after_loss(stored.last().term, unix).min(MAX_TERM);
     raised.current_term = raised.current_term.max(above_log);
     let (raft, actions) = Raft::restore_with_log(settings.config, raised, stored, rng)?;
-    let (members, last) = (raft.state().membership(), raft.state().last_log());
+    let members = raft.state().membership();
+    let last = raft.state().last_log();
     if members.iter().next().is_none() {
         return Err(Conflict::SurvivorWithoutLog.into());
     }

@@ -39,7 +39,8 @@ impl Counters {
 
     /// Logs and counts a report.
     pub(crate) fn report(&mut self, cx: &mut Context, report: Report) {
-        let (node, term) = (self.node.0, cx.state().current_term());
+        let node = self.node.0;
+        let term = cx.state().current_term();
         match report {
             Report::Transition {
                 role,
@@ -50,8 +51,10 @@ impl Counters {
                 // A partitioned node campaigns without end, so only its first attempt is logged at the info level.
                 let is_repeated =
                     self.count_transition(role, reason) && reason == TransitionReason::NoMajority;
-                let (role, reason) = (role.log_name(), reason.log_name());
-                let (term, leader) = (term.0, leader.map(|leader| leader.0));
+                let role = role.log_name();
+                let reason = reason.log_name();
+                let term = term.0;
+                let leader = leader.map(|leader| leader.0);
                 if is_repeated {
                     debug!(event = "transition", node, role, term, leader, reason);
                 } else {
@@ -59,7 +62,8 @@ impl Counters {
                 }
             }
             Report::VoteGranted { candidate, term } => {
-                let (candidate, term) = (candidate.0, term.0);
+                let candidate = candidate.0;
+                let term = term.0;
                 debug!(event = "vote_granted", node, candidate, term);
             }
             Report::VoteRefused {
@@ -68,7 +72,9 @@ impl Counters {
                 pre_vote,
                 reason,
             } => {
-                let (candidate, term, reason) = (candidate.0, term.0, reason.log_name());
+                let candidate = candidate.0;
+                let term = term.0;
+                let reason = reason.log_name();
                 debug!(
                     event = "vote_refused",
                     node, candidate, term, pre_vote, reason
@@ -79,7 +85,8 @@ impl Counters {
                 // The leader repeats its request many times a second.
                 let refusal = Some((from, term, reason));
                 let is_repeated = std::mem::replace(&mut self.latest_refusal, refusal) == refusal;
-                let (from, reason) = (from.0, reason.log_name());
+                let from = from.0;
+                let reason = reason.log_name();
                 if is_repeated {
                     debug!(event = "timeout_now_refused", node, from, reason);
                 } else {

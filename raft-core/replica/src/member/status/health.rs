@@ -83,7 +83,9 @@ impl Health {
 
     /// Called once per election timeout. `reads_streams` is false while this member applies backpressure.
     pub(crate) fn tick(&mut self, cx: &mut Context, links: &mut Links, reads_streams: bool) {
-        let (state, tick, leader) = (cx.state(), cx.election_timeout(), cx.known_leader());
+        let state = cx.state();
+        let tick = cx.election_timeout();
+        let leader = cx.known_leader();
         let peers: Vec<NodeId> = state.membership().peers_of(cx.id).collect();
         let waits = state.last_log().index > state.commit() || !cx.is_term_committed();
         if !waits || !reads_streams || self.commit != state.commit() || cx.is_joining() {
@@ -164,7 +166,8 @@ impl Health {
     }
 
     fn diagnosis(&self, cx: &Context) -> Option<Cause> {
-        let (members, trouble) = (cx.state().membership(), |id| cx.peer(id).trouble());
+        let members = cx.state().membership();
+        let trouble = |id| cx.peer(id).trouble();
         let suspect = members.voters().find_map(trouble);
         let known = match cx.known_leader() {
             Some(leader) if leader != cx.id => trouble(leader),

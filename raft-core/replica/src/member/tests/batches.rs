@@ -78,7 +78,8 @@ impl Database for Empty {
 
 /// Submits commands in any order, and returns which of them cause a request.
 fn requests_of_a_burst<S: Storage<Command: Default>>(state: S) -> [bool; 5] {
-    let (mut replica, now) = (Replica::open(state).unwrap(), Duration::ZERO);
+    let mut replica = Replica::open(state).unwrap();
+    let now = Duration::ZERO;
     replica.found().unwrap();
     let mut caller = Caller::new(NodeId(1), &replica, 1, Duration::from_secs(1), now);
     let stamp = Stamp {

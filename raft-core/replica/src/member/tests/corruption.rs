@@ -9,7 +9,8 @@ use crate::files::MAX_TERM;
 use crate::member::wire::header::Header;
 
 fn heartbeat(term: Term) -> Vec<u8> {
-    let (round, lease) = (Round(1), Duration::ZERO);
+    let round = Round(1);
+    let lease = Duration::ZERO;
     let message = Message::Heartbeat(Heartbeat { term, round, lease });
     wire::encode(&message, &mut [0; wire::MAX_LEN]).to_vec()
 }

@@ -129,7 +129,8 @@ fn neither_a_running_member_nor_a_start_holds_the_log_in_memory() {
     hosts.host(1).held = Some(Lane::Image);
     (0..60).for_each(|_| hosts.write(1, &"x".repeat(1_000)));
     assert!(hosts.member(1).memory() < 4_000);
-    let (text, memory) = (hosts.text(1).to_owned(), hosts.host(1).memory.clone());
+    let text = hosts.text(1).to_owned();
+    let memory = hosts.host(1).memory.clone();
     let mut settings = settings(1, &[1], Start::Restart);
     settings.limits.backlog = 4_000;
     hosts.start(memory, settings);
@@ -186,7 +187,8 @@ fn damage_that_the_snapshot_covers_stops_neither_a_start_nor_a_recovery() {
         // The tail keeps the first segment.
         hosts.write(1, &"x".repeat(4_000));
         hosts.write(1, "later");
-        let (text, memory) = (hosts.text(1).to_owned(), hosts.host(1).memory.clone());
+        let text = hosts.text(1).to_owned();
+        let memory = hosts.host(1).memory.clone();
         damage(&memory, FIRST);
         if recovers {
             assert!(

@@ -116,10 +116,8 @@ impl Hosts {
     }
 
     fn start(&mut self, memory: Memory, settings: Settings) {
-        let (id, mut member) = (
-            settings.config.id().0,
-            open_in(&memory, settings, self.now).unwrap(),
-        );
+        let id = settings.config.id().0;
+        let mut member = open_in(&memory, settings, self.now).unwrap();
         [
             Lane::State,
             Lane::Log,
@@ -224,7 +222,8 @@ impl Hosts {
 
     fn poll(&mut self, id: u64) {
         loop {
-            let (now, host) = (self.now, self.host(id));
+            let now = self.now;
+            let host = self.host(id);
             host.jobs
                 .extract_if(.., |job| Some(job.lane()) != host.held)
                 .for_each(|job| _ = host.member.run(job));

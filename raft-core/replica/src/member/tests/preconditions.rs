@@ -30,7 +30,8 @@ fn restart(hosts: &mut Hosts, id: u64) {
 }
 
 fn write(after: LogIndex, term: u64) -> Next<Contents> {
-    let (term, change) = (Term(term), None);
+    let term = Term(term);
+    let change = None;
     let entries = Entries { term, count: 1 };
     Next::Write(
         Append {
@@ -86,7 +87,8 @@ fn a_member_stops_before_it_lowers_its_term_or_changes_its_vote() {
         assert_stops("a stored vote never changes", |state| {
             assert_eq!(state.voted_for(), Some(NodeId(1)));
             let mut hard: HardState = state.hard_state();
-            (hard.current_term, hard.voted_for) = (Term(term), vote);
+            hard.current_term = Term(term);
+            hard.voted_for = vote;
             vec![Next::CarryOut(Action::Persist(hard))]
         });
     }
@@ -135,9 +137,11 @@ impl tracing::Subscriber for Errors {
 
 #[test]
 fn another_violation_is_logged_once_and_stops_nothing() {
-    let (mut hosts, errors) = (settled(), Errors::default());
+    let mut hosts = settled();
+    let errors = Errors::default();
     let inline = &mut hosts.host(2).member;
-    let (to, message) = (NodeId(3), heartbeat(Term(9), Round(1)));
+    let to = NodeId(3);
+    let message = heartbeat(Term(9), Round(1));
     tracing::subscriber::with_default(errors.clone(), || {
         for _ in 0..3 {
             let send = Next::CarryOut(Action::Send { to, message });
@@ -220,10 +224,8 @@ fn entries(
 fn forge(hosts: &mut Hosts, forger: &Forger, to: u64, rng: &mut impl Rng) {
     let state = hosts.member(to).state().clone();
     let mut near = |number: u64| (number + rng.next_u64() % 4).saturating_sub(2);
-    let (term, round) = (
-        Term(near(state.current_term().0 + 1)),
-        Round(near(state.round().0 + 2)),
-    );
+    let term = Term(near(state.current_term().0 + 1));
+    let round = Round(near(state.round().0 + 2));
     let last = state.last_log();
     let position = at(near(last.term.0 + 1), near(last.index.0));
     let new = Entries {
@@ -263,9 +265,11 @@ fn forge(hosts: &mut Hosts, forger: &Forger, to: u64, rng: &mut impl Rng) {
 /// A member may still stop for another reason: a peer that contradicts a committed entry is evidence of lost writes.
 #[test]
 fn no_packet_breaks_a_precondition_whichever_member_leads_and_whichever_job_is_late() {
-    let (mut votes, mut truncations) = (0, 0);
+    let mut votes = 0;
+    let mut truncations = 0;
     for seed in 0..60 {
-        let (mut hosts, mut rng) = (settled(), split_mix::SplitMix64(seed));
+        let mut hosts = settled();
+        let mut rng = split_mix::SplitMix64(seed);
         let to = 1 + seed % 2;
         let forgers = [3 - to, 3].map(|id| Forger::of(&mut hosts, id));
         for _ in 0..100 {
@@ -276,7 +280,8 @@ fn no_packet_breaks_a_precondition_whichever_member_leads_and_whichever_job_is_l
             forge(&mut hosts, forger, to, &mut rng);
             hosts.now += STEP;
             hosts.poll(to);
-            let (after, last) = (hosts.member(to).state(), before.last_log());
+            let after = hosts.member(to).state();
+            let last = before.last_log();
             votes +=
                 u32::from(after.voted_for().is_some() && after.voted_for() != before.voted_for());
             let term = after.log().and_then(|log| log.term_at(last.index));
@@ -348,7 +353,8 @@ fn a_snapshot_that_contradicts_a_committed_entry_is_also_ignored_after_a_restart
 fn a_read_index_below_the_known_commit_index_releases_no_read() {
     let mut hosts = settled();
     hosts.without_streams.insert(1);
-    let (now, commit) = (hosts.now, hosts.member(2).state().commit());
+    let now = hosts.now;
+    let commit = hosts.member(2).state().commit();
     let read = hosts.host(2).member.begin_read(now);
     hosts.pass(STEP);
     let request = hosts.all[&2].outputs.iter().rev().find_map(|output| {
@@ -365,7 +371,8 @@ fn a_read_index_below_the_known_commit_index_releases_no_read() {
             _ => None,
         }
     });
-    let (request, forger) = (request.unwrap(), Forger::of(&mut hosts, 1));
+    let request = request.unwrap();
+    let forger = Forger::of(&mut hosts, 1);
     for (index, is_released) in [(LogIndex(commit.0 - 1), false), (commit, true)] {
         let response = ControlMessage::ReadIndexIs { request, index };
         forger.frame(&mut hosts, 2, &Frame::Control(response));
@@ -379,11 +386,13 @@ fn a_second_leader_of_the_term_ends_it_only_once_the_first_is_silent() {
     let mut hosts = settled();
     hosts.ask(2, Admin::SetPaused(true));
     hosts.ask(3, Admin::SetPaused(true));
-    let (term, forger) = (hosts.member(2).view().term, Forger::of(&mut hosts, 3));
+    let term = hosts.member(2).view().term;
+    let forger = Forger::of(&mut hosts, 3);
     for (cut, expected) in [(None, term), (Some(1), Term(term.0 + 1))] {
         hosts.cut.extend(cut);
         hosts.pass(T + T / 2);
-        let (round, lease) = (Round(1), Duration::ZERO);
+        let round = Round(1);
+        let lease = Duration::ZERO;
         forger.message(
             &mut hosts,
             2,

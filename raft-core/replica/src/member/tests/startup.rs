@@ -128,10 +128,8 @@ fn a_start_makes_all_that_it_finds_or_creates_durable() {
         assert_eq!(durable, cached);
     }
 
-    let (memory, identity) = (
-        Memory::default(),
-        Identity::new("test", NodeId(1), Membership::new(&[NodeId(1)]).unwrap()),
-    );
+    let memory = Memory::default();
+    let identity = Identity::new("test", NodeId(1), Membership::new(&[NodeId(1)]).unwrap());
     StateFile::create(memory.dir(), identity.clone())
         .unwrap()
         .persist(&HardState::first_boot())
@@ -148,7 +146,8 @@ fn a_start_makes_all_that_it_finds_or_creates_durable() {
 #[test]
 fn a_log_that_ends_too_early_is_refused() {
     let mut hosts = Hosts::bootstrap(&[1, 2]);
-    let (mut old, last) = (hosts.host(1).memory.files(), hosts.log(1).last);
+    let mut old = hosts.host(1).memory.files();
+    let last = hosts.log(1).last;
     hosts.write(1, "second");
     hosts.ask(1, Admin::Transfer(None));
     hosts.pass(2 * T);
@@ -173,7 +172,8 @@ fn the_state_file_is_written_before_the_log_gets_an_earlier_end() {
     let append = |hosts: &mut Hosts, leader, term, entry_term, count| {
         // This handshake names no disk of the cluster, so the frame needs no header.
         let handshake = Handshake::without_process(DiskIdentity::new(DiskStatus::Empty, leader));
-        let (from, packet) = (NodeId(leader), Packet::Hello(handshake.encode()));
+        let from = NodeId(leader);
+        let packet = Packet::Hello(handshake.encode());
         hosts.host(1).member.handle(Input::Packet { from, packet });
         // Term, round, lease, entry before, term and number of entries, change, commit, compacted, sizes.
         let mut frame = vec![0, term, 1, 0, 0, 0, entry_term, count, 0, 0, 0, count];
@@ -204,10 +204,8 @@ fn the_state_file_is_written_before_the_log_gets_an_earlier_end() {
 #[test]
 fn an_unreadable_snapshot_blocks_no_start_while_the_log_has_its_entries() {
     let mut hosts = Hosts::bootstrap(&[1]);
-    let (state, memory) = (
-        hosts.member(1).state().clone(),
-        hosts.host(1).memory.clone(),
-    );
+    let state = hosts.member(1).state().clone();
+    let memory = hosts.host(1).memory.clone();
     let snapshot = crate::files::snapshots::Snapshot {
         position: state.last_log(),
         members: state.membership().clone(),
@@ -226,13 +224,16 @@ fn an_unreadable_snapshot_blocks_no_start_while_the_log_has_its_entries() {
 
 #[test]
 fn initial_members_that_restart_before_the_bootstrap_keep_their_backup() {
-    let (mut backup, mut old) = (Vec::new(), Hosts::bootstrap(&[1]));
+    let mut backup = Vec::new();
+    let mut old = Hosts::bootstrap(&[1]);
     let image = old.host(1).member.machine().replica().image().unwrap();
     image(&mut backup).unwrap();
     let mut hosts = Hosts::default();
     for id in [1, 2] {
-        let (memory, settings) = (Memory::default(), settings(id, &[1, 2], Start::Auto));
-        let (state, random) = (Text::default(), Box::new(split_mix::SplitMix64(id)));
+        let memory = Memory::default();
+        let settings = settings(id, &[1, 2], Start::Auto);
+        let state = Text::default();
+        let random = Box::new(split_mix::SplitMix64(id));
         let backup = Some((&mut &backup[..] as &mut dyn std::io::Read, T));
         let parts = open_with_backup(settings.clone(), memory.dir(), state, backup, random, T);
         Inline::new(parts.unwrap()).unwrap();

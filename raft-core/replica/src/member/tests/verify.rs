@@ -59,7 +59,8 @@ fn changed(files: &Files, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> File
 
 #[test]
 fn every_changed_byte_is_reported_and_refused_exactly_if_a_start_refuses_it() {
-    let (mut refused, mut survived) = (0, 0);
+    let mut refused = 0;
+    let mut survived = 0;
     for files in histories() {
         assert_eq!(findings(&files, "intact"), Ok(Vec::new()));
         for (name, bytes) in &files {

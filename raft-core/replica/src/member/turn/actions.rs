@@ -26,7 +26,8 @@ impl Member {
         let Some(log) = &mut self.log else {
             return;
         };
-        let (cx, state_writer) = (&mut self.cx, &mut self.state_writer);
+        let cx = &mut self.cx;
+        let state_writer = &mut self.state_writer;
         if let Err(failure) = log.components.carry_out(cx, next, state_writer) {
             return self.stop(Err(failure));
         }

@@ -159,7 +159,8 @@ impl Member {
         mut rng: Box<dyn Rng + Send>,
     ) -> Result<Member, OpenError> {
         settings.check_lease()?;
-        let (id, state) = (settings.config.id(), contents.state);
+        let id = settings.config.id();
+        let state = contents.state;
         let replication_seed = rng.next_u64() ^ contents.salt;
         let admission_seed = rng.next_u64() ^ contents.salt;
         let node = match &contents.log {

@@ -39,7 +39,8 @@ use crate::request::Submission;
 
 impl Member {
     pub(super) fn route(&mut self, input: Input, phase: Phase) -> Result<(), Failure> {
-        let (is_admitted, cx) = (self.is_admitted(), &mut self.cx);
+        let is_admitted = self.is_admitted();
+        let cx = &mut self.cx;
         match (input, self.log.as_mut().map(|log| &mut log.components)) {
             (Input::Packet { from, packet }, _) => self.route_packet(from, packet, phase),
             (
@@ -162,7 +163,8 @@ impl Member {
             return;
         };
         log.update_admission(&self.cx);
-        let (cx, book) = (&mut self.cx, &mut log.components.book);
+        let cx = &mut self.cx;
+        let book = &mut log.components.book;
         let new = log
             .admission
             .receive(cx, &mut self.state_writer, book, (from, route), bytes);
@@ -213,7 +215,8 @@ impl Member {
             log.components.message_accepted(cx, from, &message);
         }
         if matches!(message, Message::Heartbeat(_)) && cx.state().leader() == Some(from) {
-            let (now, votes) = (cx.now, cx.votes(cx.id) == Some(true));
+            let now = cx.now;
+            let votes = cx.votes(cx.id) == Some(true);
             cx.peers_mut().on_heartbeat(now, from, votes);
             if votes {
                 probe_new_voters(cx);
@@ -222,7 +225,8 @@ impl Member {
     }
 
     fn route_job_result(&mut self, finished: Finished) -> Result<(), Failure> {
-        let (is_admitted, cx) = (self.is_admitted(), &mut self.cx);
+        let is_admitted = self.is_admitted();
+        let cx = &mut self.cx;
         let state_writer = &mut self.state_writer;
         match (finished, &mut self.log) {
             (Finished::Failed(failure), _) => return Err(failure),
@@ -255,7 +259,8 @@ impl Member {
 
     fn execute(&mut self, token: Token, admin: Admin) {
         let is_admitted = self.is_admitted();
-        let (cx, leadership) = (&mut self.cx, &mut self.leadership);
+        let cx = &mut self.cx;
+        let leadership = &mut self.leadership;
         match admin {
             Admin::Change(plan) => {
                 let rest = self.continue_plan(plan);
@@ -325,7 +330,8 @@ impl Member {
     }
 
     fn continue_plan(&mut self, mut plan: ChangePlan) -> Result<ChangePlan, ChangeError> {
-        let (status, own) = (self.stats().log, self.cx.id);
+        let status = self.stats().log;
+        let own = self.cx.id;
         let previous = plan.stepped.replace((own, self.cx.now));
         let since = previous.filter(|(id, _)| *id == own).map(|(_, at)| at);
         // Followers exchange nothing but handshakes, so that is the sign of life.

@@ -93,7 +93,8 @@ impl Member {
     pub(super) fn poll_timer(&mut self) -> bool {
         // A leader that has been away must step down before it sends a heartbeat, which would interrupt the election of its successor,
         // and show followers an old commit index as current.
-        let (now, deadlines) = (self.cx.now, self.cx.core().deadlines_mut());
+        let now = self.cx.now;
+        let deadlines = self.cx.core().deadlines_mut();
         if deadlines.get(Timer::Election).is_some_and(|due| due < now) {
             deadlines.reschedule(Timer::Heartbeat, now);
         }

@@ -26,7 +26,8 @@ impl Recovery {
     /// If this content of a [`Packet::Hello`](crate::member::Packet::Hello) comes from a former cluster, or from one that was
     /// recovered from this cluster, returns the content of one that tells its sender so. It is no longer than the request. The request may be a replay from any address, so limit the rate.
     pub fn response(&self, from: NodeId, handshake: &[u8]) -> Option<Bytes> {
-        let ((id, own), theirs) = (&*self.0, Handshake::decode(handshake)?.disk_identity);
+        let (id, own) = &*self.0;
+        let theirs = Handshake::decode(handshake)?.disk_identity;
         let is_former = supersedes((*id, own), (from, &theirs), false);
         let is_successor = supersedes((from, &theirs), (*id, own), false);
         if theirs.status == DiskStatus::Empty || !is_former && !is_successor {

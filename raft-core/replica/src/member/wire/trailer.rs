@@ -89,7 +89,8 @@ pub(crate) fn decode(datagram: &[u8]) -> Option<(Message, Option<(usize, Trailer
                     ..
                 } => {
                     if let Ok((first, rest)) = postcard::take_from_bytes(appended) {
-                        (*reading, *assessment) = (Some(first), postcard::from_bytes(rest).ok());
+                        *reading = Some(first);
+                        *assessment = postcard::from_bytes(rest).ok();
                     }
                 }
                 Trailer::Follower(report) => {
@@ -249,7 +250,8 @@ mod tests {
     #[test]
     fn the_longest_trailer_fits_into_a_datagram() {
         let (_, mut packet) = longest_response();
-        let (commit, commit_time) = (LogIndex(u64::MAX), Duration::MAX);
+        let commit = LogIndex(u64::MAX);
+        let commit_time = Duration::MAX;
         Trailer::Leader {
             commit,
             commit_time,

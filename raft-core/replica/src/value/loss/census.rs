@@ -262,7 +262,8 @@ impl<'a> Counter<'a> {
 
     /// Counts a key of a map in the field `parent`, and returns the field of its value.
     fn count_key(&mut self, parent: usize, text: Option<&[u8]>) -> usize {
-        let (key, census) = (text.map_or(ANY_KEY, hash), &mut self.census);
+        let key = text.map_or(ANY_KEY, hash);
+        let census = &mut self.census;
         let is_name = census.0[parent].children.contains_key(&key)
             || match self.loaded {
                 None => self.names.fields.0.contains(&key),
@@ -306,7 +307,8 @@ impl<'a> Counter<'a> {
             }
             around.entry = Some(entry);
         }
-        let (mut field, is_item) = (around.entry.unwrap_or(around.field), around.entry.is_none());
+        let mut field = around.entry.unwrap_or(around.field);
+        let is_item = around.entry.is_none();
         let sample = &mut self.census.0[if is_key { around.field } else { field }]
             .counts
             .sample;

@@ -184,7 +184,8 @@ impl<'a> Comparison<'a> {
 
     /// Whether the structs around a field were loaded without it, as after a rename.
     fn is_ignored(&self, index: usize, names: &Names) -> bool {
-        let (field, (before, after)) = (&self.stored.0[index], self.counts(index));
+        let field = &self.stored.0[index];
+        let (before, after) = self.counts(index);
         before.occurrences > after.occurrences
             && self.shortfalls[index] > Shortfall::None
             && !names.omitted.0.contains(&field.key)
@@ -193,7 +194,8 @@ impl<'a> Comparison<'a> {
 
     /// False for a cache that was emptied, or whose default is another variant.
     fn has_same_structs(&self, index: usize) -> bool {
-        let (field, (before, after)) = (&self.stored.0[index], self.counts(index));
+        let field = &self.stored.0[index];
+        let (before, after) = self.counts(index);
         let around = self.counts(field.parent);
         let has_other_key = index != ROOT && field.key == ANY_KEY && around.0.keys != around.1.keys;
         let has_other_tag = index != ROOT
@@ -231,10 +233,8 @@ impl<'a> Comparison<'a> {
     /// Whether the image has none of this struct's fields, and its keys do not look like their former names. They may be data, which must
     /// not be logged.
     fn may_be_map(&self, index: usize) -> bool {
-        let (known, keys) = (
-            self.loaded.0[index].children.len(),
-            &self.stored.0[index].children,
-        );
+        let known = self.loaded.0[index].children.len();
+        let keys = &self.stored.0[index].children;
         let is_name = |text: &str| {
             text.starts_with(char::is_alphabetic)
                 && text

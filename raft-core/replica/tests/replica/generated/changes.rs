@@ -391,7 +391,8 @@ fn is_in_mixed_tuple(old: &mut Type, path: &[Step], at: usize) -> bool {
 
 /// Whether this step of the path repeats an earlier one, and occurs a third time inside its type.
 fn looks_recursive(old: &mut Type, path: &[Step], at: usize) -> bool {
-    let (step, inside) = (path[at], old.at(&path[..=at]));
+    let step = path[at];
+    let inside = old.at(&path[..=at]);
     step.is_counted_apart()
         && path[..at].contains(&step)
         && (inside.paths().iter().any(|steps| steps.contains(&step))

@@ -62,7 +62,8 @@ thread_local! {
 
 fn is_judged_correctly(case: Case) -> TestResult {
     SCHEMA.set(case.old.clone());
-    let (old, mut image) = (Replica::open(case.value.clone()).unwrap(), Vec::new());
+    let old = Replica::open(case.value.clone()).unwrap();
+    let mut image = Vec::new();
     // A cache with a namesake may not be stored, and a new one in the tree form is not recognized.
     if old.backup(None).unwrap()(&mut image).is_err()
         || image.windows(5).any(|window| window == b"\x81\xa3Map")

@@ -5,7 +5,8 @@ use std::io::Write;
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut ledger = std::fs::File::options().append(true).open("/ledger")?;
     let company = ledger.try_lock().map_or("twice", |()| "alone");
-    let (term, node) = (std::env::var("RAFT_TERM")?, std::env::var("RAFT_NODE_ID")?);
+    let term = std::env::var("RAFT_TERM")?;
+    let node = std::env::var("RAFT_NODE_ID")?;
     ledger.write_all(format!("{term} {node} {company}\n").as_bytes())?;
     loop {
         std::thread::park();

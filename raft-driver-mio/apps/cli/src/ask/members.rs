@@ -179,7 +179,8 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
 }
 
 pub(crate) fn add(args: AddArgs) -> ExitCode {
-    let (id, address) = (args.node.0, args.node.1.to_string());
+    let id = args.node.0;
+    let address = args.node.1.to_string();
     if let Err(failure) = args.change.check_address("add", &address, &[id]) {
         return super::exit("add", Err(failure));
     }
@@ -204,7 +205,9 @@ pub(crate) fn remove(args: RemoveArgs) -> ExitCode {
 }
 
 pub(crate) fn replace(args: ReplaceArgs) -> ExitCode {
-    let (old, new, address) = (NodeId(args.old), args.new.0, args.new.1.to_string());
+    let old = NodeId(args.old);
+    let new = args.new.0;
+    let address = args.new.1.to_string();
     if let Err(failure) = args.change.check_address("replace", &address, &[old, new]) {
         return super::exit("replace", Err(failure));
     }
@@ -273,15 +276,18 @@ impl Change {
     fn finish(&self, command: &str, mut plan: ChangePlan) -> Result<(), Failure> {
         let state_dir = self.target.state_dir()?;
         let deadline = Instant::now().checked_add(self.timeout);
-        let (mut latest, mut since) = (String::new(), Instant::now());
-        let (mut reported, mut polling) = (BTreeSet::new(), Polling::begin());
+        let mut latest = String::new();
+        let mut since = Instant::now();
+        let mut reported = BTreeSet::new();
+        let mut polling = Polling::begin();
         while !plan.is_done() {
             if advance(&state_dir, &mut plan)? {
                 polling = Polling::begin();
                 continue;
             }
             if plan.waits_for() != latest {
-                (latest, since) = (plan.waits_for().to_owned(), Instant::now());
+                latest = plan.waits_for().to_owned();
+                since = Instant::now();
             } else if since.elapsed() >= REPORT_DELAY && reported.insert(latest.clone()) {
                 self.target
                     .print_error(command, format!("waiting: {latest}"));

@@ -263,7 +263,8 @@ fn describe_peers(status: &Status) -> String {
 
 /// The peers that the table leaves out, such as a node in --peer that has not been added yet.
 fn describe_strangers(survey: &Survey) -> String {
-    let (peers, findings) = (survey.status.peers.iter(), survey.findings());
+    let peers = survey.status.peers.iter();
+    let findings = survey.findings();
     let strangers = peers.filter(|peer| findings.ids().all(|id| id != peer.id));
     let describe =
         |peer: &PeerStatus| format!("  node {} at {}: not a member\n", peer.id, peer.name);
@@ -281,7 +282,8 @@ fn describe_log(log: &LogStatus) -> String {
         return "this node was removed from the cluster: stop it, or run raft add on a member"
             .to_owned();
     }
-    let (last, commit) = (log.last, log.commit);
+    let last = log.last;
+    let commit = log.commit;
     let mut text = format!(
         "{commit} of {last} entries committed, {} kB",
         log.bytes.div_ceil(1000)

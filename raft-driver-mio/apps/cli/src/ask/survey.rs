@@ -43,8 +43,10 @@ impl Survey {
     /// Returns once all peers have reported and caught up, or after the timeout.
     pub(crate) fn take(state_dir: &Path, timeout: Option<Duration>) -> Result<Survey, Failure> {
         let own_timeout = timeout.unwrap_or(client::TIMEOUT);
-        let (began, polling) = (Instant::now(), Polling::begin());
-        let (mut requested, mut goal): (Option<Instant>, _) = (None, None);
+        let began = Instant::now();
+        let polling = Polling::begin();
+        let mut requested: Option<Instant> = None;
+        let mut goal = None;
         loop {
             if requested.is_none_or(|at| at.elapsed() >= RESEND_INTERVAL) {
                 client::ask_within(state_dir, &Request::AskPeers, own_timeout)?;

@@ -113,7 +113,8 @@ fn request_transfer(
     let failed = |error| Err(Failure::new(error, NO));
     let mut stopping = false;
     while let Some(change) = states.next(deadline)? {
-        let (me, now) = (change.node_id, change.term);
+        let me = change.node_id;
+        let now = change.term;
         let lost = change.lost.as_ref().is_some_and(|lost| lost.term == term);
         if now < term {
             // This status predates the request.

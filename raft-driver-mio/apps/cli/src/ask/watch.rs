@@ -115,7 +115,9 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
             at.saturating_duration_since(Instant::now())
         })
     };
-    let (mut latest, mut reported, polling) = (None, None, Polling::begin());
+    let mut latest = None;
+    let mut reported = None;
+    let polling = Polling::begin();
     let mut next_report = Instant::now() + REPORT_INTERVAL;
     loop {
         let mut states = Changes::of(&state_dir, left().min(client::TIMEOUT));

@@ -126,7 +126,8 @@ impl Demo {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
         let mut child = command.spawn()?;
-        let (output, sender) = (child.stdout.take().ok_or("no pipe")?, self.sender.clone());
+        let output = child.stdout.take().ok_or("no pipe")?;
+        let sender = self.sender.clone();
         thread::spawn(move || {
             let lines = BufReader::new(output).lines().map_while(io::Result::ok);
             let mut counts = lines.map_while(|line| line.parse().ok());
@@ -146,7 +147,8 @@ impl Demo {
         let gaps = (0..kills)
             .map(|_| self.kill_leader())
             .collect::<Result<Vec<_>>>()?;
-        let (shortest, longest) = (gaps.iter().min(), gaps.iter().max());
+        let shortest = gaps.iter().min();
+        let longest = gaps.iter().max();
         if let (Some(shortest), Some(longest)) = (shortest, longest) {
             let count = self.count;
             print_line(&format!(
@@ -162,8 +164,10 @@ impl Demo {
         for _ in 0..INCREMENTS_PER_KILL {
             self.increment_on(follower)?;
         }
-        let (leader, last) = (self.leader()?, self.count);
-        let (node, killed) = (leader + 1, Instant::now());
+        let leader = self.leader()?;
+        let last = self.count;
+        let node = leader + 1;
+        let killed = Instant::now();
         self.members[leader].child.kill()?;
         self.members[leader].child.wait()?;
         self.increment_on((leader + 1) % self.members.len())?;

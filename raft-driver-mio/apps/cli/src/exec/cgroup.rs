@@ -49,7 +49,8 @@ fn limit(dir: &Path) -> Option<f64> {
     let v1 = || Some(read("cpu.cfs_quota_us")? + &read("cpu.cfs_period_us")?);
     let text = read("cpu.max").or_else(v1)?;
     let mut numbers = text.split_whitespace().map(|word| word.parse::<u64>().ok());
-    let (quota, period) = (numbers.next()??, numbers.next()??);
+    let quota = numbers.next()??;
+    let period = numbers.next()??;
     Some(quota as f64 / period as f64)
 }
 

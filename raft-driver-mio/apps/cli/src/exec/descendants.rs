@@ -191,7 +191,8 @@ pub(super) fn descends_from(pid: Pid, ancestor: Pid) -> io::Result<bool> {
 
 /// Finds the children by scanning all of /proc.
 fn children_among_all() -> io::Result<Vec<Pid>> {
-    let (me, all) = (getpid(), all_processes()?.into_iter());
+    let me = getpid();
+    let all = all_processes()?.into_iter();
     Ok(all
         .filter(|process| process.parent == me)
         .map(|process| process.pid)
@@ -204,7 +205,8 @@ pub(super) fn of(ancestor: Pid) -> io::Result<Vec<Process>> {
     for process in all_processes()? {
         children.entry(process.parent).or_default().push(process);
     }
-    let (mut parents, mut found) = (vec![ancestor], Vec::new());
+    let mut parents = vec![ancestor];
+    let mut found = Vec::new();
     while let Some(parent) = parents.pop() {
         for child in children.remove(&parent).unwrap_or_default() {
             parents.push(child.pid);
@@ -228,7 +230,8 @@ pub(super) fn process(pid: Pid) -> io::Result<Option<Process>> {
     // The name is in parentheses, and may contain any character. The state, the parent and the group follow it.
     let (_, after_name) = stat.rsplit_once(')').unwrap_or_default();
     let mut fields = after_name.split_whitespace().skip(1).map(parse);
-    let (parent, group) = (fields.next().flatten(), fields.next().flatten());
+    let parent = fields.next().flatten();
+    let group = fields.next().flatten();
     let is_suspended = after_name.trim_start().starts_with('T');
     Ok(parent.map(|parent| Process {
         pid,

@@ -143,7 +143,8 @@ impl Driver {
     }
 
     fn observe(&self) -> Observation {
-        let (status, permit) = (self.handle.latest(), self.handle.permit());
+        let status = self.handle.latest();
+        let permit = self.handle.permit();
         // Read the clock first, so that a pause of this thread cannot make a renewed lease look expired.
         let now = Instant::now();
         let lease = self.handle.wait_lease(None, Duration::ZERO);

@@ -38,7 +38,8 @@ pub(super) fn report_changes(handle: &Handle, restores: &Restores, events: &Send
     restores
         .on_change
         .get_or_init(|| Box::new(move || _ = sender.send(Input::Changed)));
-    let (mut states, events) = (handle.subscribe(), events.clone());
+    let mut states = handle.subscribe();
+    let events = events.clone();
     thread::spawn(move || {
         while states.wait_changed(Duration::MAX).is_some() && events.send(Input::Changed).is_ok() {}
     });
@@ -55,7 +56,8 @@ pub(super) fn report_signals(mut signals: Signals, events: &Sender<Input>) {
 
 /// Starts the task that transfers leadership after the child has exited.
 pub(super) fn start_transfer_task(handle: &Handle, events: &Sender<Input>) -> io::Result<Task> {
-    let (handle, events) = (handle.clone(), events.clone());
+    let handle = handle.clone();
+    let events = events.clone();
     Task::start("raft-hand-over", move || {
         // This fails if no other node can take over, or if this one is not the leader.
         let _ = handle.hand_over(None, Work::Ended);
@@ -65,7 +67,8 @@ pub(super) fn start_transfer_task(handle: &Handle, events: &Sender<Input>) -> io
 
 /// Forwards each lease extension to the keeper, on a thread that nothing else can block.
 pub(super) fn extend_lease(handle: &Handle, link: &SharedLink) {
-    let (handle, link) = (handle.clone(), Arc::clone(link));
+    let handle = handle.clone();
+    let link = Arc::clone(link);
     thread::spawn(move || {
         let mut seen = None;
         while !handle.latest().stopped {

@@ -332,7 +332,8 @@ impl Keeper {
         let Some(mut program) = self.program.take() else {
             return self.descendants.kill(None, |_, _| {});
         };
-        let (group, deadline) = (program.group, std::time::Instant::now() + KILL_TIME);
+        let group = program.group;
+        let deadline = std::time::Instant::now() + KILL_TIME;
         let reaped = |child, status| program.reaped(child, status);
         if !self.descendants.kill_until(Some(deadline), group, reaped) {
             // Otherwise the supervisor would take the child for running for as long as any process lives.

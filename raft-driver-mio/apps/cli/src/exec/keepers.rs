@@ -53,7 +53,8 @@ impl Keepers {
 
     pub(super) fn start(&mut self) -> io::Result<()> {
         self.number += 1;
-        let (number, events) = (self.number, self.events.clone());
+        let number = self.number;
+        let events = self.events.clone();
         let report = move |notice| drop(events.send(Input::Keeper(number, notice)));
         let file = self.transfer_file.as_ref();
         let keeper = Keeper::start(&self.command, self.grace, Stdio::inherit(), file, report)?;

@@ -136,7 +136,8 @@ impl Link {
 }
 
 fn read_notices(mut from: &UnixStream, mut on_notice: impl FnMut(Notice)) {
-    let (mut buffer, mut bytes) = ([0; 1024], Vec::new());
+    let mut buffer = [0; 1024];
+    let mut bytes = Vec::new();
     loop {
         match from.read(&mut buffer) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

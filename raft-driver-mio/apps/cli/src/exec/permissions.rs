@@ -22,9 +22,12 @@ const MAX_INTERVAL: Duration = Duration::from_secs(60);
 /// Watches the descendants of `keeper` until the result is dropped, and warns at most once. `None` if no thread can be started.
 pub(super) fn watch(handle: &Handle, keeper: Pid) -> Option<Sender<()>> {
     let (guard, dropped) = channel();
-    let (node, set_condition) = (handle.id().0, handle.condition_setter());
+    let node = handle.id().0;
+    let set_condition = handle.condition_setter();
     let search = move || {
-        let (mut interval, mut suspects, mut has_warned) = (MIN_INTERVAL, Vec::new(), false);
+        let mut interval = MIN_INTERVAL;
+        let mut suspects = Vec::new();
+        let mut has_warned = false;
         while dropped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
             let found = unkillable(keeper, &suspects);
             if let Some(pid) = found.iter().find(|pid| suspects.contains(*pid)) {

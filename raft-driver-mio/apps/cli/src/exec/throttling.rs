@@ -58,8 +58,10 @@ pub(super) struct Monitor(SyncSender<()>);
 
 impl Monitor {
     pub(super) fn start(quota: Quota, handle: &Handle) -> io::Result<Monitor> {
-        let (node, cpus) = (handle.id().0, quota.cpus);
-        let (low_priority, one_cpu) = (lowers_priority(&quota), binds_to_one_cpu(&quota));
+        let node = handle.id().0;
+        let cpus = quota.cpus;
+        let low_priority = lowers_priority(&quota);
+        let one_cpu = binds_to_one_cpu(&quota);
         info!(event = "cpu_quota", node, cpus, low_priority, one_cpu);
         let interval = handle.config().election_timeout() * SAMPLE_TIMEOUTS;
         let report = move |periods| {
@@ -138,7 +140,8 @@ mod tests {
 
     #[test]
     fn a_lost_lease_is_reported_only_after_new_throttling() {
-        let (mut counts, (sender, reports)) = ([5, 5, 8, 8].into_iter(), channel());
+        let mut counts = [5, 5, 8, 8].into_iter();
+        let (sender, reports) = channel();
         let report = move |periods| sender.send(periods).expect("a receiver");
         let monitor =
             Monitor::spawn(Duration::MAX, move || counts.next(), report).expect("a thread");

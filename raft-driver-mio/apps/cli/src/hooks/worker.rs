@@ -94,7 +94,8 @@ struct Worker {
 /// Runs the hooks of a node on a thread of their own.
 pub(crate) fn start(handle: &Handle, notifier: Notifier, programs: HookOptions) -> Hooks {
     let (sender, wake) = channel();
-    let (mut states, changed) = (handle.subscribe(), sender.clone());
+    let mut states = handle.subscribe();
+    let changed = sender.clone();
     thread::spawn(move || {
         while states.wait_changed(Duration::MAX).is_some() && changed.send(Wake::Changed).is_ok() {}
     });
@@ -315,7 +316,8 @@ impl Worker {
                 self.set_fit(false);
                 self.handle.set_condition(Condition::ProgramDown, true);
                 let delay = self.leader_backoff.begin(Instant::now(), Duration::ZERO);
-                let (node, seconds) = (self.handle.id().0, delay.as_secs_f64());
+                let node = self.handle.id().0;
+                let seconds = delay.as_secs_f64();
                 warn!(event = "leadership_given_up", node, term = term.0, seconds);
             }
         }
@@ -391,7 +393,8 @@ impl Worker {
         debug_assert!(self.survivor.is_none(), "two hooks never run at once");
         let notification = self.notifier.notification(&self.handle, event, status);
         let notification = notification.for_hook(hook.name());
-        let (node, path) = (self.handle.id().0, program.display().to_string());
+        let node = self.handle.id().0;
+        let path = program.display().to_string();
         info!(
             event = "hook",
             node,
@@ -400,7 +403,8 @@ impl Worker {
             term = event.term(status).0,
             seq = status.seq
         );
-        let (mut changes, timeout) = (0, self.programs.hook_timeout);
+        let mut changes = 0;
+        let timeout = self.programs.hook_timeout;
         let deadline = std::time::Instant::now().checked_add(timeout);
         let reason_to_kill = || {
             changes += self.take_wakes(Duration::ZERO);

@@ -49,7 +49,8 @@ pub(crate) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     if let Some(bytes) = pipes.get(path) {
         return Ok(bytes.clone());
     }
-    let (file, mut bytes) = (open(path)?, Vec::new());
+    let file = open(path)?;
+    let mut bytes = Vec::new();
     (&file)
         .take(MAX_LENGTH as u64 + 1)
         .read_to_end(&mut bytes)?;

@@ -198,7 +198,8 @@ fn dump(
     failed: impl Fn(io::Error) -> Failure,
 ) -> Result<Dumped, Failure> {
     let mut output = BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, output);
-    let (mut summary, mut is_partial) = (Summary::default(), false);
+    let mut summary = Summary::default();
+    let mut is_partial = false;
     client.scan("", is_forced, |key, value, expires| {
         if key == MARK.as_bytes() {
             if !is_forced {
@@ -364,7 +365,8 @@ pub(crate) fn is_standard_input(path: &Path) -> io::Result<bool> {
 
 /// Verifies a backup, and returns its number of keys and its term.
 pub(crate) fn check(input: impl BufRead) -> io::Result<(u64, Option<u64>)> {
-    let (mut reader, mut keys) = (Reader::new(input), 0);
+    let mut reader = Reader::new(input);
+    let mut keys = 0;
     while reader.entry()?.is_some() {
         keys += 1;
     }
@@ -375,7 +377,8 @@ pub(crate) fn check(input: impl BufRead) -> io::Result<(u64, Option<u64>)> {
 fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<(File, Option<u64>)> {
     let failed = |error| io::Error::other(InputError::Copy(error));
     let mut copy = BufWriter::new(tempfile::tempfile().map_err(failed)?);
-    let (mut reader, mut summary) = (Reader::new(pipe), Summary::default());
+    let mut reader = Reader::new(pipe);
+    let mut summary = Summary::default();
     while let Some(entry) = reader.entry()? {
         summary.write(&entry, None, &mut copy).map_err(failed)?;
     }

@@ -113,7 +113,9 @@ impl Client {
 
 /// Reads one RESP2 response. Returns its values, and a list with true for each status such as `OK`, and false for each nil.
 fn read(input: &mut impl BufRead) -> io::Result<(Values, Vec<bool>)> {
-    let (mut values, mut successes, mut missing) = (Vec::new(), Vec::new(), 1);
+    let mut values = Vec::new();
+    let mut successes = Vec::new();
+    let mut missing = 1;
     let mut line = String::new();
     while missing > 0 {
         missing -= 1;

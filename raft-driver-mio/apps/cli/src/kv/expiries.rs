@@ -27,7 +27,9 @@ pub(super) struct Expiries {
 impl Expiries {
     pub(super) fn ask(client: &mut Client) -> Result<Expiries, Failure> {
         let now = || UNIX_EPOCH.elapsed().unwrap_or_default();
-        let (before, time, after) = (now(), client.ask(&["TIME"])?, now());
+        let before = now();
+        let time = client.ask(&["TIME"])?;
+        let after = now();
         let number = |index: usize| str::from_utf8(time.get(index)?).ok()?.parse().ok();
         let member = Duration::from_secs(number(0).unwrap_or(0))
             .saturating_add(Duration::from_micros(number(1).unwrap_or(0)));
@@ -58,7 +60,8 @@ impl Expiries {
     }
 
     pub(super) fn warning(&self) -> Option<String> {
-        let (expired, expiring) = (self.expired, self.expiring);
+        let expired = self.expired;
+        let expiring = self.expiring;
         let skew = if self.skew > MAX_SKEW && expiring > 0 {
             format!(
                 ", and differs from this host's by {} s",

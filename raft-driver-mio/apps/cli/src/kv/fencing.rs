@@ -21,7 +21,8 @@ pub(super) fn term(client: &mut Client) -> Result<Option<u64>, Failure> {
 
 /// Raises the term above any that the lost cluster can have reached. Returns false if a member's release is too old to support that.
 pub(super) fn raise(client: &mut Client, known: Option<u64>) -> Result<bool, Failure> {
-    let (began, polling) = (Instant::now(), Polling::begin());
+    let began = Instant::now();
+    let polling = Polling::begin();
     loop {
         match field(client, "store_version:")? {
             Some(2..) => break,

@@ -165,7 +165,8 @@ impl Restoring<'_> {
     }
 
     fn warning(&self) -> Option<String> {
-        let (skipped, names) = (self.skipped, self.named.join(", "));
+        let skipped = self.skipped;
+        let names = self.named.join(", ");
         let more = match skipped - self.named.len() as u64 {
             0 => String::new(),
             more => format!(" and {more} more"),

@@ -31,10 +31,8 @@ pub(super) fn announce(
     let memory = sizes.total.zip(sizes.capacity);
     if let Some((limit, capacity)) = memory {
         log_limit(&store, limit, capacity.planned.min(max_memory));
-        let (store, thread) = (
-            store.clone(),
-            thread::Builder::new().name("raft-resident".to_owned()),
-        );
+        let store = store.clone();
+        let thread = thread::Builder::new().name("raft-resident".to_owned());
         let clients = clients.unwrap_or_default();
         thread.spawn(move || report_shortages(&store, &clients, limit))?;
     }
@@ -94,7 +92,8 @@ fn maintain(store: &Replicated<Store>, capacity: Option<u64>) {
 
 /// Watches the memory of this process until the node stops.
 fn report_shortages(store: &Replicated<Store>, clients: &Shared, total: u64) {
-    let (mut guard, started) = (MemoryGuard::new(store.id()), Instant::now());
+    let mut guard = MemoryGuard::new(store.id());
+    let started = Instant::now();
     // Dropping a report would abandon it. Behind a long queue, each renewal would then withdraw the
     // previous one, and none would be sent.
     let mut pending = Vec::new();

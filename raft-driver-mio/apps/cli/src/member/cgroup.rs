@@ -51,8 +51,10 @@ pub(crate) fn locate<'a>(
     mounts.lines().rev().find_map(|line| {
         // A line is `ID PARENT DEVICE ROOT MOUNT_POINT ... - TYPE SOURCE OPTIONS`.
         let (place, system) = line.split_once(" - ")?;
-        let (mut place, mut system) = (place.split(' '), system.split(' '));
-        let (root, mount) = (place.nth(3)?, place.next()?);
+        let mut place = place.split(' ');
+        let mut system = system.split(' ');
+        let root = place.nth(3)?;
+        let mount = place.next()?;
         let is_wanted = match system.next()? {
             "cgroup" => has_it(system.nth(1)?),
             kind => kind == "cgroup2" && v1.is_none(),

@@ -190,7 +190,8 @@ impl File {
         if !self.node.iter().any(Entry::names_store) {
             return;
         }
-        let (here, common) = (find(&self.node, None, &this_host()), self.common_store());
+        let here = find(&self.node, None, &this_host());
+        let common = self.common_store();
         let own = here.ok().and_then(|entry| entry.store(common, true));
         let first = || {
             self.node

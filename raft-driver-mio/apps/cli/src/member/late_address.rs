@@ -39,7 +39,8 @@ pub(super) fn wait(
     let IfMissing::Wait(signals) = if_missing else {
         return Ok(());
     };
-    let (node, listen) = (settings.id.0, options.listen(settings.id, &settings.peers)?);
+    let node = settings.id.0;
+    let listen = options.listen(settings.id, &settings.peers)?;
     let addresses = [
         ("listen", Some(&listen)),
         ("http", options.http.as_ref()),

@@ -91,8 +91,11 @@ impl LimitOptions {
     fn sizes_within(&self, cgroup: Option<u64>, machine: Option<u64>) -> Result<Sizes, String> {
         let total = cgroup.into_iter().chain(machine).min();
         let plan_for = |limit: Option<u64>| MemoryPlan::new(limit.unwrap_or(u64::MAX));
-        let (plan, defaults) = (plan_for(total), Limits::default());
-        let (key, value, pipeline) = (self.kv_max_key, self.kv_max_value, self.kv_max_pipeline);
+        let plan = plan_for(total);
+        let defaults = Limits::default();
+        let key = self.kv_max_key;
+        let value = self.kv_max_value;
+        let pipeline = self.kv_max_pipeline;
         let least_request = value.saturating_add(REQUEST_OVERHEAD).min(defaults.request);
         let request = self
             .kv_max_request
@@ -237,7 +240,8 @@ mod tests {
         assert_eq!((free.connections, free.queued), (CONNECTIONS, 16 << 20));
         assert_eq!((free.capacity, free.is_tight()), (None, false));
         let small = |options| sizes(options, Some(128 << 20)).expect(options);
-        let (planned, given) = (small(""), small("memory=56MB value=3MiB connections=9000"));
+        let planned = small("");
+        let given = small("memory=56MB value=3MiB connections=9000");
         assert_eq!(
             (planned.store.memory, planned.connections),
             (24 << 20, 2_048)
@@ -262,9 +266,11 @@ mod tests {
                 .sizes_within(cgroup, Some(machine))
                 .expect(options)
         };
-        let (machine, large) = (on("", None, 256 << 20), 136_522_160);
+        let machine = on("", None, 256 << 20);
+        let large = 136_522_160;
         let mut expected = sizes("", Some(256 << 20)).expect("sizes");
-        (expected.store.memory, expected.capacity) = (large, capacity(72 << 20, large));
+        expected.store.memory = large;
+        expected.capacity = capacity(72 << 20, large);
         assert_eq!(machine, expected);
         assert_eq!(on("", Some(1 << 40), 256 << 20), machine);
         assert_eq!(on("", None, 4 << 30).store, Limits::default());

@@ -25,7 +25,8 @@ pub(super) fn warn_if_members_differ(node: &Handle, peers: &[Peer]) {
             let ids: Vec<_> = ids.iter().map(NodeId::to_string).collect();
             ids.join(",")
         };
-        let (members, named) = (list(&members), list(&named));
+        let members = list(&members);
+        let named = list(&named);
         let remedy = match node.latest().term {
             Term(0) => {
                 "correct --peer; if the cluster was bootstrapped with a wrong list, remove the data directory and start with --init \

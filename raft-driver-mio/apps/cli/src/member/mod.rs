@@ -95,7 +95,8 @@ pub(crate) fn start(
     let refuse = |error, status| Refusal { error, status };
     let thread = |error| refuse(no_thread(error), 1);
     let log = log::start(options.log_level, options.log_format).map_err(thread)?;
-    let (version, cluster) = (env!("CARGO_PKG_VERSION"), settings.cluster.as_str());
+    let version = env!("CARGO_PKG_VERSION");
+    let cluster = settings.cluster.as_str();
     info!(event = "starting", node = settings.id.0, version, cluster);
     variables::warn_about_unknown(settings.id);
     let _starting = systemd::feed_watchdog_while_starting().map_err(thread)?;
@@ -118,15 +119,15 @@ pub(crate) fn start(
     let bind = |name, address| store::bind(name, address).map_err(|error| refuse(error, 1));
     let kv = bind("kv", options.kv.as_ref())?;
     let sentinel = bind("kv-sentinel", options.sentinel())?;
-    let (access, sizes) = (
-        options
-            .store
-            .access(options.kv.as_ref(), settings.insecure)?,
-        options.limits.sizes()?,
-    );
-    let (peers, keys) = (settings.peers.clone(), settings.keys.clone());
+    let access = options
+        .store
+        .access(options.kv.as_ref(), settings.insecure)?;
+    let sizes = options.limits.sizes()?;
+    let peers = settings.peers.clone();
+    let keys = settings.keys.clone();
     let replacement_steps = replacement_steps(&settings);
-    let (state_dir, kill_delay) = (settings.state_dir.clone(), settings.kill_delay);
+    let state_dir = settings.state_dir.clone();
+    let kill_delay = settings.kill_delay;
     let election_timeout = settings.options.election_timeout;
     let started = replicate(settings, Store::default());
     let store = started.map_err(|error| not_started(&error, &replacement_steps))?;
@@ -136,7 +137,8 @@ pub(crate) fn start(
     let handle = store.node().clone();
     let restores =
         Restores::start(store.clone(), state_dir, kill_delay, election_timeout).map_err(thread)?;
-    let (limits, most) = (sizes.store, sizes.connections);
+    let limits = sizes.store;
+    let most = sizes.connections;
     let serve = |listener| {
         let server = kv::serve_with(listener, store.clone(), limits, most, access.clone())?;
         let served = sentinel.map_or(Ok(()), |listener| server.serve_sentinel(listener));
@@ -152,7 +154,8 @@ pub(crate) fn start(
         http.serve(handle.clone(), server.clone())
             .map_err(http_failed)?;
     }
-    let (options, values) = ((options, raw_options), Values { keys, access });
+    let options = (options, raw_options);
+    let values = Values { keys, access };
     let reloader = Reloader::new(handle.clone(), server, options, &peers, values)?;
     let reload = reloader.start().map_err(thread)?;
     systemd::follow(&handle).map_err(thread)?;
@@ -196,10 +199,8 @@ fn store_failed(error: io::Error) -> Refusal {
 /// Instructions for replacing a node whose data is lost.
 fn replacement_steps(settings: &Settings) -> String {
     let ids = settings.peers.iter().map(|(id, _)| id.0);
-    let (old, new) = (
-        settings.id,
-        ids.fold(settings.id.0, u64::max).saturating_add(1),
-    );
+    let old = settings.id;
+    let new = ids.fold(settings.id.0, u64::max).saturating_add(1);
     let address = match &settings.listen {
         Listen::Address(address) if !address.ip().is_unspecified() => quoted(&address.to_string()),
         _ => "HOST:PORT".to_owned(),

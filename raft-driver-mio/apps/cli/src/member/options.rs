@@ -155,7 +155,8 @@ impl Options {
 
 /// Whether the two addresses cannot both be bound. Whether `::` includes IPv4 depends on the host, so that is left to the start.
 fn overlap(first: &Listen, second: &Listen) -> bool {
-    let (a, b) = (first.ip(), second.ip());
+    let a = first.ip();
+    let b = second.ip();
     let has_wildcard = a.is_ipv4() == b.is_ipv4() && (a.is_unspecified() || b.is_unspecified());
     first.port() != 0 && (first == second || has_wildcard && first.port() == second.port())
 }

@@ -57,7 +57,8 @@ impl Restores {
 
     fn watch(&self, store: &Replicated<Store>, state_dir: &Path, election_timeout: Duration) {
         let mut changes = store.subscribe();
-        let (mut read, mut current_in): (Option<(Term, Read)>, _) = (None, None);
+        let mut read: Option<(Term, Read)> = None;
+        let mut current_in = None;
         while !store.latest().stopped {
             let leadership = store.leadership();
             let term = leadership.map(|leadership| leadership.term);
@@ -74,7 +75,8 @@ impl Restores {
                 {
                     // A member with a wrong state leads only as a last resort, and must then run the program.
                     let has_caught_up = matches!(result, Ok(_) | Err(Refusal::WrongState));
-                    (read, current_in) = (None, has_caught_up.then_some(term));
+                    read = None;
+                    current_in = has_caught_up.then_some(term);
                 }
             }
             if store.try_peek(|store| self.gate().observe(store, current_in)) == Ok(true) {
@@ -100,7 +102,8 @@ impl Restores {
                 });
                 // The survey waits for silent nodes, so one may have returned meanwhile with an instance that it could not kill.
                 let may_have_survivor = survey.is_some_and(|survey| {
-                    let (unfit, now) = (unfit_peers(&survey.status), Instant::now().since_start());
+                    let unfit = unfit_peers(&survey.status);
+                    let now = Instant::now().since_start();
                     self.gate().awaits_conditions(unfit, now, election_timeout)
                         || knows_of_survivor(&survey.status)
                 });
@@ -165,12 +168,15 @@ mod tests {
         let mut report = Status::default();
         report.fit = true;
         let mut peer: PeerStatus = from_value(json!({"id": 2, "name": "two"})).unwrap();
-        (peer.last_received_seconds, peer.reported) = (Some(1.0), Some(report));
+        peer.last_received_seconds = Some(1.0);
+        peer.reported = Some(report);
         let mut member = from_value(json!({"id": 2, "votes": true})).unwrap();
         change(&mut peer, &mut member);
-        let (mut own, mut log) = (Status::default(), LogStatus::default());
+        let mut own = Status::default();
+        let mut log = LogStatus::default();
         log.members = vec![member];
-        (own.peers, own.log) = (vec![peer], Some(log));
+        own.peers = vec![peer];
+        own.log = Some(log);
         doubtful_voters(&own) == [NodeId(2)]
     }
 
@@ -179,7 +185,8 @@ mod tests {
         assert!(!doubts(|_, _| {}));
         assert!(!doubts(|peer, _| peer.reported = None));
         assert!(doubts(|peer, _| {
-            (peer.reported, peer.last_received_seconds) = (None, None);
+            peer.reported = None;
+            peer.last_received_seconds = None;
         }));
     }
 

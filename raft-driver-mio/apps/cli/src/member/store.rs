@@ -105,10 +105,8 @@ impl StoreOptions {
             set_password(&mut access, &file, is_insecure)?;
         }
         if let (Some(chain), Some(key)) = (&self.kv_tls_cert_file, &self.kv_tls_key_file) {
-            let (chain, key) = (
-                path::expand(CHAIN_FILE, chain)?,
-                path::expand(PRIVATE_KEY_FILE, key)?,
-            );
+            let chain = path::expand(CHAIN_FILE, chain)?;
+            let key = path::expand(PRIVATE_KEY_FILE, key)?;
             set_certificate(&mut access, &chain, &key, is_insecure)?;
         }
         for (id, address) in self.kv_address.concat() {
@@ -198,7 +196,8 @@ fn check_private(option: &str, file: &Path, is_insecure: bool) -> Result<(), Str
 pub(crate) fn read_password(path: &Path) -> Result<String, String> {
     let password = input::file::read(path);
     let error = |error| {
-        let (exists, path) = (path.try_exists(), path.display());
+        let exists = path.try_exists();
+        let path = path.display();
         let create = match exists {
             Ok(false) => format!(
                 ", or copy it from another host, or create it with `raft keygen --password {path}`"

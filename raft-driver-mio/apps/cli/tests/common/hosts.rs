@@ -39,10 +39,8 @@ pub(crate) fn finish(command: &mut Command) -> Output {
         .stderr(Stdio::piped())
         .spawn();
     let mut process = Process(child.expect("raft starts"));
-    let (stdout, stderr) = (
-        drain(process.0.stdout.take()),
-        drain(process.0.stderr.take()),
-    );
+    let stdout = drain(process.0.stdout.take());
+    let stderr = drain(process.0.stderr.take());
     Output {
         status: process.wait_for_status(),
         stdout: stdout.join().expect("its output"),

@@ -216,7 +216,8 @@ fn every_run_gets_its_own_term_in_the_program_and_in_its_checks() {
             fs::read_to_string(hosts.path(format!("ledger.{name}.{term}"))).unwrap_or_default()
         };
         wait_until("the check has the variables of the program", || {
-            let (program, check) = (read("program"), read("check"));
+            let program = read("program");
+            let check = read("check");
             program.contains(&format!("RAFT_TERM={term}\n"))
                 && program.lines().all(|line| check.contains(line))
         });

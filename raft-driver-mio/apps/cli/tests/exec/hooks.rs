@@ -251,7 +251,8 @@ fn a_failed_on_leader_transfers_leadership() {
 #[test]
 fn a_hook_that_succeeds_resets_the_back_off() {
     let hosts = Hosts::new(2);
-    let (gate, done) = (hosts.path("gate"), hosts.path("done"));
+    let gate = hosts.path("gate");
+    let done = hosts.path("done");
     let node = node(
         &hosts,
         1,
@@ -417,7 +418,8 @@ fn a_hook_inherits_few_variables() {
 #[test]
 fn a_hook_can_use_a_store_with_a_password() {
     let hosts = Hosts::new(1);
-    let (password, stored) = (hosts.path("password"), hosts.path("stored"));
+    let password = hosts.path("password");
+    let stored = hosts.path("stored");
     fs::write(&password, "secret").expect("a file");
     let script = format!(
         "{} kv set key value && touch {stored}",

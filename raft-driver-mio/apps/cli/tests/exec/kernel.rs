@@ -188,7 +188,8 @@ fn a_suspended_keeper_costs_a_healthy_child_nothing_and_notices_its_death() {
     let hosts = Hosts::new(1);
     let script = "echo $$ >> $TEST_LEDGER; exec sleep 10000";
     let member = hosts.start_program(1, &[], &["sh", "-c", script]);
-    let (child, keeper) = (hosts.pids("ledger", 1)[0], member.keeper());
+    let child = hosts.pids("ledger", 1)[0];
+    let keeper = member.keeper();
     suspend(keeper);
     wait_for_resumption(keeper);
     suspend(keeper);
@@ -215,7 +216,8 @@ fn a_keeper_that_is_suspended_again_as_it_resumes_gets_another_signal() {
     let script = "trap '' TERM; echo $$ > $TEST_LEDGER; exec sleep 10000";
     let options = ["--stop-timeout=1h"];
     let member = hosts.start_program(1, &options, &["sh", "-c", script]);
-    let (child, keeper) = (hosts.pids("ledger", 1)[0], member.keeper());
+    let child = hosts.pids("ledger", 1)[0];
+    let keeper = member.keeper();
     // During a stop, the keeper has a deadline every 20 ms.
     member.signal(Signal::TERM);
     wait_until("the stop begins", || {

@@ -16,7 +16,8 @@ pub(crate) fn run_instance() {
         return;
     };
     let variable = |name| std::env::var(name).expect("a variable");
-    let (term, node) = (variable("RAFT_TERM"), variable("RAFT_NODE_ID"));
+    let term = variable("RAFT_TERM");
+    let node = variable("RAFT_NODE_ID");
     let file = OpenOptions::new().append(true).create(true).open(path);
     let mut file = file.expect("the ledger");
     loop {

@@ -44,7 +44,8 @@ fn a_transfer_stops_the_instance_first() {
     let first = hosts.active_after(0);
     let leader = members.iter().find(|member| member.id == first.node);
     let target = members.iter().find(|member| member.id != first.node);
-    let (leader, target) = (leader.expect("a member"), target.expect("a member"));
+    let leader = leader.expect("a member");
+    let target = target.expect("a member");
     let to = Some(NodeId(target.id));
     let mut response = serde_json::Value::Null;
     wait_until("somebody could take over", || {

@@ -176,7 +176,8 @@ fn kills_the_orphan_of_a_survivor(fault: impl FnOnce(&mut Node, Pid, Pid)) {
     let Some(mut member) = start_without_kill(&hosts, 1, &[], first) else {
         return skip("root");
     };
-    let (pids, orphan) = (hosts.pids("pid", 2), hosts.pids("pid.orphan", 1)[0]);
+    let pids = hosts.pids("pid", 2);
+    let orphan = hosts.pids("pid.orphan", 1)[0];
     fault(&mut member, pids[0], pids[1]);
     kill_process(pids[1], Signal::KILL).expect("a process");
     wait_until("the orphan is dead", || !runs(orphan));
@@ -252,7 +253,8 @@ fn a_restore_waits_for_the_surviving_program_of_an_earlier_leader_in_ci() {
     };
     wait_until("another node leads", || active().is_some());
     let new = active().expect("a leader").node_id.0;
-    let (store, file) = (format!("--kv={}", hosts.address(new)), hosts.path("backup"));
+    let store = format!("--kv={}", hosts.address(new));
+    let file = hosts.path("backup");
     assert_eq!(said(&mut raft(["backup", &file, &store])).0, Some(0));
     old.signal(Signal::CONT);
     wait_until("the new leader knows", || {

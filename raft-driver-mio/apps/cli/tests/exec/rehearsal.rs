@@ -20,7 +20,8 @@ fn start(hosts: &Hosts, has_hooks: bool) -> Node {
 
 fn runs_only_out_of_reach(has_hooks: bool, expected: &str) {
     let hosts = Hosts::new(3);
-    let (script, ledger) = (hosts.path("script"), hosts.path("ledger"));
+    let script = hosts.path("script");
+    let ledger = hosts.path("ledger");
     std::fs::write(
         &script,
         format!("#!/bin/sh\necho ${{RAFT_HOOK:-program}} >> '{ledger}'\n"),

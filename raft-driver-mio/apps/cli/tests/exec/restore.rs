@@ -123,7 +123,8 @@ fn the_backup_of_a_full_store_fits_beside_the_mark() {
         ],
     );
     node.wait_for_log("kv_ready");
-    let (mut client, file) = (Client::connect(hosts.address(1)), hosts.path("backup"));
+    let mut client = Client::connect(hosts.address(1));
+    let file = hosts.path("backup");
     let keys = (0..)
         .take_while(|key| client.ask(&format!("SET {key} v")) == "+OK")
         .count();

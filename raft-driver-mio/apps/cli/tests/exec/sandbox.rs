@@ -33,7 +33,8 @@ fn the_error_names_a_rejected_system_call_and_its_purpose() {
         ("capget", "user"),
     ] {
         let hosts = Hosts::new(1);
-        let (member, mut command) = (hosts.exec(1, &[]), strace());
+        let member = hosts.exec(1, &[]);
+        let mut command = strace();
         command.arg(format!("--inject={call}:error=EINVAL"));
         command.arg(member.get_program()).args(member.get_args());
         command.args(["--", "true"]);

@@ -89,7 +89,8 @@ fn warnings_about_dropped_datagrams_are_rate_limited() {
 fn copy_state(hosts: &Hosts, node: &Node, to: u64) {
     // A running node may write between the copies of two files.
     node.signal(Signal::STOP);
-    let (from, to) = (&node.state_dir, hosts.state_dir(to));
+    let from = &node.state_dir;
+    let to = hosts.state_dir(to);
     fs::create_dir_all(to.join("log")).expect("a directory");
     fs::copy(from.join("state"), to.join("state")).expect("a copy");
     for entry in fs::read_dir(from.join("log")).expect("a log") {
@@ -155,7 +156,8 @@ fn a_copy_of_a_node_at_another_address_is_reported_and_ignored_in_ci() {
     ];
     let copy = start(&hosts, meant.id, 4, &options);
     copy.line(&["event=ready"]);
-    let (peer, address) = (format!("peer={}", meant.id), format!("address={elsewhere}"));
+    let peer = format!("peer={}", meant.id);
+    let address = format!("address={elsewhere}");
     let line = first.line(&["event=dropped", "reason=stale_elsewhere", &peer, &address]);
     assert!(line.contains("two nodes use its id"), "{line}");
     // The copy gets no responses, so it warns its own operator.

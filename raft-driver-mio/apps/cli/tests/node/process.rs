@@ -151,7 +151,8 @@ fn a_file_gives_the_same_options_and_the_command_line_wins() {
     let hosts = Hosts::new(3);
     let file = hosts.path("node.toml");
     let listen = hosts.address(1);
-    let (state, key) = (hosts.path("1"), hosts.path("key"));
+    let state = hosts.path("1");
+    let key = hosts.path("key");
     let text = format!(
         "cluster = \"file\"\nid = 9\nlisten = {listen:?}\npeer = [\"2={}\"]\nstate-dir = {state:?}\n\
          key-file = {key:?}\nheartbeat = \"10ms\"\nelection-timeout = \"1h\"\nwitness = true\n",
@@ -407,7 +408,8 @@ fn an_unread_log_does_not_stop_the_node() {
 
     // When somebody reads the log again, it says how many lines are missing.
     let mut log = BufReader::new(log).lines().map_while(Result::ok);
-    let (mut written, mut dropped) = (0, 0);
+    let mut written = 0;
+    let mut dropped = 0;
     while written + dropped < BATCHES * BATCH {
         let line = log.next().expect("the log ended");
         if line.contains("event=isolated") {

@@ -63,7 +63,8 @@ impl Files {
             .map(|(peer, address)| format!("{peer}={address}"))
             .collect();
         let own = usize::try_from(id - 1).expect("small");
-        let (listen, state) = (&addresses[own], self.0.path(id));
+        let listen = &addresses[own];
+        let state = self.0.path(id);
         let text = format!(
             "id = {id}\nlisten = {listen:?}\npeer = {peers:?}\nstate-dir = {state:?}\nkey-file = {:?}\n{timing}",
             self.key_file(id)
@@ -181,7 +182,8 @@ fn a_bad_file_changes_nothing_and_is_reported_in_one_line() {
     let files = Files::new();
     let mut nodes = files.start_all();
     let (first, term) = take_leader(&mut nodes);
-    let (key, config) = (files.key_file(first.id), files.config_file(first.id));
+    let key = files.key_file(first.id);
+    let config = files.config_file(first.id);
     let good = fs::read_to_string(&config).expect("a file");
     let mode = |mode| {
         let permissions = fs::Permissions::from_mode(mode);

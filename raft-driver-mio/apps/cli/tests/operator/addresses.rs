@@ -83,7 +83,8 @@ fn each_node_of_a_file_has_its_own_store_and_http() {
             hosts.nth_address(id, 1)
         )
     };
-    let (file, one) = (hosts.path("cluster.toml"), hosts.nth_address(1, 2));
+    let file = hosts.path("cluster.toml");
+    let one = hosts.nth_address(1, 2);
     let text = [
         entry(1) + &format!("kv = {one:?}\nwitness = true\n"),
         entry(2) + "kv = '0.0.0.0:0'\nkv-address = 'two.invalid:2'\n",

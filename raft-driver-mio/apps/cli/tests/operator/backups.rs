@@ -19,7 +19,8 @@ fn names(folder: &std::path::Path) -> Vec<String> {
 fn the_backup_of_a_lost_cluster_is_kept_once_and_can_be_restored() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = |name: &str| folder.path().join(name).display().to_string();
-    let (file, kept) = (path("backup"), path("backup.kept-1"));
+    let file = path("backup");
+    let kept = path("backup.kept-1");
     let (_hosts, _node, lost) = one();
     for value in ["first", "precious"] {
         assert_eq!(run(&["kv", "set", "a", value, &lost]), done(""));
@@ -126,7 +127,8 @@ fn write_backup(file: &str, keys: &[(String, Option<u64>)]) {
         serde_json::json!({ "key": key, "value": "old", "expires": expires }).to_string() + "\n"
     };
     let lines: String = keys.iter().map(line).collect();
-    let (keys, crc32) = (keys.len(), crc32fast::hash(lines.as_bytes()));
+    let keys = keys.len();
+    let crc32 = crc32fast::hash(lines.as_bytes());
     let last = serde_json::json!({ "keys": keys, "crc32": crc32 });
     fs::write(file, format!("{lines}{last}\n")).expect("a file");
 }
@@ -134,7 +136,8 @@ fn write_backup(file: &str, keys: &[(String, Option<u64>)]) {
 #[test]
 fn a_restore_leaves_existing_keys_with_an_expiry_alone_unless_it_is_told_otherwise() {
     let (hosts, _node, at) = one();
-    let (mut client, file) = (Client::connect(hosts.address(1)), hosts.path("backup"));
+    let mut client = Client::connect(hosts.address(1));
+    let file = hosts.path("backup");
     let mut ask = |command: String| {
         client.send(&(command + "\r\n"));
         client.line()
@@ -195,7 +198,8 @@ fn a_restore_leaves_existing_keys_with_an_expiry_alone_unless_it_is_told_otherwi
 #[test]
 fn a_restore_counts_all_keys_that_it_leaves_alone_and_names_the_first() {
     let (hosts, _node, at) = one();
-    let (mut client, file) = (Client::connect(hosts.address(1)), hosts.path("backup"));
+    let mut client = Client::connect(hosts.address(1));
+    let file = hosts.path("backup");
     let keys: Vec<_> = (0..300).map(|key| (format!("{key:0>900}"), None)).collect();
     for ((key, _), expiry) in keys.iter().zip(["", " EX 100000"].iter().cycle()) {
         client.send(&format!("SET {key} new{expiry}\r\n"));
@@ -213,7 +217,8 @@ fn a_restore_counts_all_keys_that_it_leaves_alone_and_names_the_first() {
 #[test]
 fn a_backup_to_a_symbolic_link_writes_its_target() {
     let (hosts, _node, at) = one();
-    let (link, disk) = (hosts.path("link"), hosts.path("disk"));
+    let link = hosts.path("link");
+    let disk = hosts.path("disk");
     std::os::unix::fs::symlink("disk/backup", &link).expect("a link");
     assert_eq!(run(&["backup", &link, &at]).0, 1);
     fs::create_dir(&disk).expect("a folder");

@@ -14,7 +14,8 @@ fn for_all(hosts: &Hosts) -> String {
         hosts.path("key")
     );
     for id in 1..=3 {
-        let (address, witness) = (hosts.address(id), id == 3);
+        let address = hosts.address(id);
+        let witness = id == 3;
         text += &format!("[[node]]\nid = {id}\naddress = {address:?}\nwitness = {witness}\n");
     }
     let file = hosts.path("cluster.toml");
@@ -27,7 +28,8 @@ fn nodes_on_all_hosts_share_one_file() {
     let hosts = Hosts::new(3);
     let file = for_all(&hosts);
     let start = |id: u64| {
-        let (id_option, state) = (format!("--id={id}"), hosts.path(id));
+        let id_option = format!("--id={id}");
+        let state = hosts.path(id);
         let command = [
             "node",
             "--config",
@@ -285,14 +287,16 @@ fn check_config_refuses_a_grace_that_exec_refuses() {
 #[test]
 fn an_open_store_is_refused_before_there_is_state() {
     let hosts = Hosts::new(1);
-    let (options, password) = (hosts.options(1), hosts.path("password"));
+    let options = hosts.options(1);
+    let password = hosts.path("password");
     let check = |subcommand: &str, more: &[&str]| {
         let mut command = raft([subcommand]);
         let (status, _, words) = said(command.args(&options[1..]).args(more));
         (status, words)
     };
     let of_file = |path: &str| format!("--kv-password-file={path}");
-    let (open, local) = ("--kv=0.0.0.0:0", "--kv=127.0.0.1:0");
+    let open = "--kv=0.0.0.0:0";
+    let local = "--kv=127.0.0.1:0";
     for (more, part) in [
         (&[local][..], "raft keygen --password FILE"),
         (&[open, "--insecure"], "0.0.0.0:0 is not loopback"),
@@ -445,8 +449,10 @@ fn check_config_refuses_just_the_values_that_node_or_exec_refuses_in_ci() {
 #[cfg(target_os = "linux")]
 fn check_config_refuses_what_only_one_command_uses_but_the_other_still_starts() {
     let hosts = Hosts::new(1);
-    let (address, state_dir) = (hosts.address(1), hosts.path("key"));
-    let (node, exec) = (&["node"][..], &["exec", "--", "true"][..]);
+    let address = hosts.address(1);
+    let state_dir = hosts.path("key");
+    let node = &["node"][..];
+    let exec = &["exec", "--", "true"][..];
     for (line, refuses, accepts) in [
         ("stop-timeout = 60", exec, node),
         ("health-retries = 0", exec, node),
@@ -466,7 +472,8 @@ fn check_config_refuses_what_only_one_command_uses_but_the_other_still_starts() 
 #[cfg(target_os = "linux")]
 fn a_program_finds_the_password_of_the_store_through_the_configuration_file() {
     let hosts = Hosts::new(1);
-    let (file, password) = (hosts.path("node.toml"), hosts.path("password"));
+    let file = hosts.path("node.toml");
+    let password = hosts.path("password");
     fs::write(&password, "secret").expect("a file");
     let store = hosts.nth_address(1, 1);
     fs::write(

@@ -110,7 +110,8 @@ fn mounted_secrets_are_read_at_the_start_and_at_a_reload() {
     for name in ["key", "password"] {
         symlink(format!("..data/{name}"), hosts.path(name)).expect("a link");
     }
-    let (address, password) = (hosts.address(1), hosts.path("password"));
+    let address = hosts.address(1);
+    let password = hosts.path("password");
     let node = hosts.start(
         1,
         &["--kv", &address, "--kv-password-file", &password, QUICK],

@@ -240,7 +240,8 @@ fn a_transfer_to_a_paused_node_is_refused_and_changes_nothing_in_ci() {
     let hosts = Hosts::new(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
-    let (to, third) = (other(first), other(other(first)));
+    let to = other(first);
+    let third = other(other(first));
     for id in [to, third] {
         assert_eq!(hosts.ask(id, &["pause"]).0, Some(0));
     }

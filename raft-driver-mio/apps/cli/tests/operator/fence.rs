@@ -230,7 +230,8 @@ fn after_the_lock_file_was_removed_a_waiting_command_waits_for_the_new_one() {
 #[test]
 fn a_symbolic_link_shares_the_lock_of_its_target() {
     let fence = Fence::new();
-    let (link, real) = (fence.path("link"), fence.path("fence"));
+    let link = fence.path("link");
+    let real = fence.path("fence");
     // Also before the first use, when the target does not exist yet.
     symlink("fence", &link).expect("a link");
     let through = |term: &str, more: &[&str]| {

@@ -14,7 +14,8 @@ fn published(hosts: &Hosts, id: u64) -> String {
 
 /// Passes datagrams on to a node, which sees its own published port as their source.
 fn forward(socket: &UdpSocket, to: &str, longest: &AtomicUsize, done: &AtomicBool) {
-    let (mut buffer, timeout) = ([0; 2000], Some(Duration::from_millis(50)));
+    let mut buffer = [0; 2000];
+    let timeout = Some(Duration::from_millis(50));
     socket.set_read_timeout(timeout).expect("a timeout");
     while !done.load(Relaxed) {
         if let Ok(length) = socket.recv(&mut buffer)
@@ -41,7 +42,8 @@ fn start(hosts: &Hosts, id: u64) -> Node {
 #[test]
 fn a_small_mtu_shows_in_log_status_and_readiness_until_it_is_raised() {
     let hosts = Hosts::new(2);
-    let (longest, done) = (&AtomicUsize::new(1199), &AtomicBool::new(false));
+    let longest = &AtomicUsize::new(1199);
+    let done = &AtomicBool::new(false);
     std::thread::scope(|scope| {
         let _done = Done(done);
         let nodes = [1, 2].map(|id| {

@@ -70,7 +70,9 @@ fn values_mean_the_same_as_flags_variables_and_keys() {
 fn a_quoted_or_padded_data_directory_is_refused_as_a_flag_a_variable_and_a_key() {
     let check = || raft(["check-config", "--id=1", "--listen=127.0.0.1:1", "--alone"]);
     for dir in ["\"/none\"", " /none", "/none\r"] {
-        let (mut flag, mut variable, mut key) = (check(), check(), check());
+        let mut flag = check();
+        let mut variable = check();
+        let mut key = check();
         flag.arg(format!("--state-dir={dir}"));
         variable.env("RAFT_STATE_DIR", dir);
         key.arg("--config=/dev/stdin")
@@ -184,7 +186,8 @@ fn a_data_directory_is_expanded_unless_it_exists_as_written() {
 #[test]
 fn a_shell_reads_the_path_in_a_printed_command_as_one_word() {
     let hosts = Hosts::new(1);
-    let (dir, name) = (hosts.dir.path(), "-it's a *; $(b)");
+    let dir = hosts.dir.path();
+    let name = "-it's a *; $(b)";
     let error = |more: &[&str]| {
         let mut node = raft(["node", "--id=1", "--listen=localhost:0"]);
         said(

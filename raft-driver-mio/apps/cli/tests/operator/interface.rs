@@ -34,7 +34,8 @@ fn has(value: &Value, path: &str) -> bool {
 
 /// Waits until `fetch` has shown each name for its owner. Some appear only after an event.
 fn find_all<T>(kind: &str, fetch: impl Fn(&str) -> T, shows: impl Fn(&T, &str) -> bool) {
-    let (mut missing, began) = (released(kind), Instant::now());
+    let mut missing = released(kind);
+    let began = Instant::now();
     while let Some((asked, _)) = missing.first().copied() {
         assert!(began.elapsed() < PATIENCE, "{kind}: gone: {missing:?}");
         let response = fetch(asked);
@@ -133,7 +134,8 @@ fn released_routes_metrics_and_fields_remain() {
     noise.send_to(b"12345", hosts.address(1)).expect("sent");
     let has_metric = |text: &String, name: &str| {
         let (name, label) = name.split_once('.').unwrap_or((name, "node"));
-        let (name, label) = (format!("{name}{{cluster="), format!(",{label}="));
+        let name = format!("{name}{{cluster=");
+        let label = format!(",{label}=");
         text.lines()
             .any(|line| line.starts_with(&name) && line.contains(&label))
     };

@@ -123,10 +123,8 @@ fn a_node_without_a_key_takes_no_remote_address_from_a_command_or_its_log() {
         );
         Node::spawn(network.command(RAFT, &words), id, network.hosts.path(id))
     };
-    let (own, add) = (
-        "--listen=127.0.0.1:7400",
-        "add --learner 2=192.0.2.9:7400 --state-dir=1",
-    );
+    let own = "--listen=127.0.0.1:7400";
+    let add = "add --learner 2=192.0.2.9:7400 --state-dir=1";
     let mut node = start(1, &format!("{own} --alone --init"));
     network.run(RAFT, "wait --leader --state-dir=1");
     let (status, _, error) = said(&mut network.command(RAFT, add));

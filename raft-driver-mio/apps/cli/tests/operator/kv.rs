@@ -41,7 +41,8 @@ pub(super) fn done(text: &str) -> (i32, String) {
 #[test]
 fn an_operator_reads_and_changes_keys() {
     let hosts = Hosts::new(1);
-    let (config, password) = (hosts.path("raft.toml"), hosts.path("password"));
+    let config = hosts.path("raft.toml");
+    let password = hosts.path("password");
     fs::write(&password, "secret\n").expect("a file");
     let address = hosts.address(1);
     let text =
@@ -153,7 +154,8 @@ fn a_restore_says_that_keys_had_expired() {
     let (hosts, _node, at) = one();
     let lines = "{\"key\":\"a\",\"value\":\"1\",\"expires\":1000}\n\
                  {\"key\":\"b\",\"value\":\"2\",\"expires\":7000000000000}\n";
-    let (file, crc32) = (hosts.path("backup"), crc32fast::hash(lines.as_bytes()));
+    let file = hosts.path("backup");
+    let crc32 = crc32fast::hash(lines.as_bytes());
     fs::write(&file, format!("{lines}{{\"keys\":2,\"crc32\":{crc32}}}\n")).expect("a file");
     let (status, text) = run(&["restore", "--same-cluster", &file, &at]);
     assert!(status == 0 && text.contains("1 of 2 keys"), "{text}");
@@ -269,7 +271,8 @@ fn a_watch_of_idle_keys_continues_from_the_latest_change() {
     let _watch = Process(watch.expect("a process"));
     let (mut socket, _) = store.accept().expect("a client");
     let mut input = BufReader::new(socket.try_clone().expect("a socket"));
-    let (mut last, mut seen) = (0, Vec::new());
+    let mut last = 0;
+    let mut seen = Vec::new();
     while seen.len() < 3 {
         let words = request(&mut input);
         let response = match &*words[1] {
@@ -378,7 +381,8 @@ fn a_watch_reports_a_member_that_is_cut_off_and_ends_on_a_removed_one_in_ci() {
 #[test]
 fn the_limits_of_the_store_are_options() {
     let hosts = Hosts::new(1);
-    let (at, file) = (at(&hosts, 1), hosts.path("file"));
+    let at = at(&hosts, 1);
+    let file = hosts.path("file");
     let (code, words) = hosts.refusal(1, &["--init", &at, "--kv-max-request=64MiB"]);
     assert!(code == Some(78) && !hosts.state_dir(1).exists(), "{words}");
     fs::write(&file, "kv-max-key = 3").expect("a file");
@@ -397,7 +401,8 @@ fn the_limits_of_the_store_are_options() {
         ("abcd", 1, "`key`, 3 "),
         ("a", (2 << 20) + 1, "`value`"),
     ] {
-        let (length, value) = (key.len(), "v".repeat(size));
+        let length = key.len();
+        let value = "v".repeat(size);
         client.send(&format!(
             "*3\r\n$3\r\nSET\r\n${length}\r\n{key}\r\n${size}\r\n{value}\r\n"
         ));
@@ -430,10 +435,8 @@ fn a_stopping_member_closes_its_port_before_its_connections() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_store_that_keeps_refusing_connections_has_a_condition_and_stays_ready_in_ci() {
-    let (hosts, refused) = (
-        Hosts::new(1),
-        raft_driver_mio::status::Condition::ClientsRefused,
-    );
+    let hosts = Hosts::new(1);
+    let refused = raft_driver_mio::status::Condition::ClientsRefused;
     let at = at(&hosts, 1);
     let node = hosts.start(1, &[&at, QUICK, "--kv-max-connections=2"]);
     node.line(&["kv_ready"]);
@@ -471,7 +474,8 @@ fn the_data_directory_leads_to_the_store_and_its_password() {
     let get = |flags: &[&str], variable: &str, value: &str| {
         said(raft(["kv", "get", "a"]).args(flags).env(variable, value))
     };
-    let (state_dir, nowhere) = (hosts.path(1), hosts.address(2));
+    let state_dir = hosts.path(1);
+    let nowhere = hosts.address(2);
     let flag = format!("--state-dir={state_dir}");
     assert_eq!(get(&[], "RAFT_STATE_DIR", &state_dir).1, "1\n");
     assert_eq!(get(&[&flag], "RAFT_KV", &nowhere).1, "1\n");

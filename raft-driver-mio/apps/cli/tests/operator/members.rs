@@ -160,7 +160,8 @@ fn a_member_stays_while_the_others_have_no_majority() {
     let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     let first = leader(&nodes);
-    let (dead, other) = (first % 3 + 1, (first + 1) % 3 + 1);
+    let dead = first % 3 + 1;
+    let other = (first + 1) % 3 + 1;
     nodes[dead as usize - 1].kill();
     // The leader counts rounds, not seconds: an election timeout has 60.
     let round = || {

@@ -25,7 +25,8 @@ fn limited(script: &str) -> Command {
 }
 
 fn start_limited(hosts: &Hosts, id: u64, script: &str) -> Node {
-    let (member, mut command) = (hosts.member("node", id, &[]), limited(script));
+    let member = hosts.member("node", id, &[]);
+    let mut command = limited(script);
     command.arg(member.get_program()).args(member.get_args());
     Node::spawn(command, id, hosts.state_dir(id))
 }
@@ -71,7 +72,8 @@ fn wait_for_limit(hosts: &Hosts, bytes: u64) {
 
 /// Stores this many values of 5 kB through node 1.
 fn fill(hosts: &Hosts, count: usize) {
-    let (mut client, value) = (Client::connect(hosts.address(1)), "v".repeat(5_000));
+    let mut client = Client::connect(hosts.address(1));
+    let value = "v".repeat(5_000);
     for first in (0..count).step_by(200) {
         let pairs =
             (first..first + 200).map(|key| format!("\r\n$6\r\n{key:06}\r\n$5000\r\n{value}"));

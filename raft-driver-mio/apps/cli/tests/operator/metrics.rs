@@ -109,7 +109,8 @@ fn the_metrics_agree_with_the_status() {
     assert_eq!(value("quorum_voters", ""), 3.0);
     assert_eq!(value("learners", ""), 0.0);
     assert_eq!(value("loop_responsive", ""), 1.0);
-    let (won, lost) = (status.elections.won, status.elections.lost);
+    let won = status.elections.won;
+    let lost = status.elections.lost;
     assert_eq!(value("elections_total", ",result=\"won\""), won as f64);
     assert_eq!(value("elections_total", ",result=\"lost\""), lost as f64);
     assert!(won > 0 && status.leader_changes > 0);
@@ -177,7 +178,8 @@ fn times_and_datagrams_are_counted() {
 #[test]
 fn the_store_and_the_learners_are_counted() {
     let hosts = Hosts::new(1);
-    let (kv, http) = (hosts.address(1), http_address(&hosts, 1));
+    let kv = hosts.address(1);
+    let http = http_address(&hosts, 1);
     let node = hosts.start(1, &["--kv", &kv, "--http", &http, "--kv-max-memory=2MB"]);
     node.wait_for_log("kv_ready");
     let commands = "SET a 1\nSET b 22 EX 9999\nMGET a b c\nNONSENSE\nSUBSCRIBE news\n";

@@ -59,7 +59,8 @@ fn a_transfer_just_after_a_pause_is_refused_with_the_names_of_the_paused_voters(
         for other in &others {
             assert_eq!(hosts.ask(*other, &["pause"]).0, Some(0));
         }
-        let (first, second) = (others[0].to_string(), others[1]);
+        let first = others[0].to_string();
+        let second = others[1];
         for (command, names) in [
             (
                 &["step-down"][..],

@@ -82,7 +82,8 @@ fn children_inherit_the_operators_setting_for_huge_pages() {
     const PR_SET_THP_DISABLE: u32 = 41;
     for is_banned in [0, 1] {
         let hosts = Hosts::new(1);
-        let (script, seen) = (hosts.path("script"), hosts.path("seen"));
+        let script = hosts.path("script");
+        let seen = hosts.path("seen");
         // A file that this process has open for writing cannot be executed.
         let text = format!("#!/bin/sh\ngrep THP_enabled /proc/self/status > {seen}\n");
         let mut write = Command::new("sh");

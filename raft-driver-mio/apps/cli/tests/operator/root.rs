@@ -171,7 +171,8 @@ fn a_fence_that_root_has_used_still_admits_the_service() {
 #[test]
 fn a_link_does_not_make_root_give_away_its_own_files() {
     let Some(host) = Host::new() else { return };
-    let (data, own) = (host.home(), host.0.dir.path().join("own"));
+    let data = host.home();
+    let own = host.0.dir.path().join("own");
     fs::create_dir(&own).expect("a directory");
     for folder in [&data, &own] {
         fs::write(folder.join("file"), "").expect("a file");

@@ -177,7 +177,8 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones_in_ci() {
     let hosts = Hosts::new(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
-    let (asked, silent) = (first % 3 + 1, (first + 1) % 3 + 1);
+    let asked = first % 3 + 1;
+    let silent = (first + 1) % 3 + 1;
     wait_until("all have answered", || {
         hosts.ask(asked, &["status", "--all"]).0 == Some(0)
     });
@@ -248,7 +249,8 @@ fn each_member_gives_the_same_verdict_as_the_cluster_shrinks_in_ci() {
     let hosts = Hosts::new(3);
     let mut nodes = three(&hosts);
     let first = leader(&nodes);
-    let (second, third) = (first % 3 + 1, (first + 1) % 3 + 1);
+    let second = first % 3 + 1;
+    let third = (first + 1) % 3 + 1;
     nodes.push(hosts.start(4, &["--join"]));
     let fourth = format!("4={}", hosts.address(4));
     assert_eq!(hosts.ask(first, &["add", "--learner", &fourth]).0, Some(0));

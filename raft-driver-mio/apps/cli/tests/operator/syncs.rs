@@ -57,7 +57,8 @@ impl Call {
 
 /// The calls that have not failed, in the order in which they began. A call takes two lines if another thread's comes in between.
 fn parse(trace: &str) -> Vec<Call> {
-    let (mut calls, mut unfinished) = (Vec::<Call>::new(), BTreeMap::new());
+    let mut calls = Vec::<Call>::new();
+    let mut unfinished = BTreeMap::new();
     for (number, line) in trace.lines().enumerate() {
         let (thread, text) = line.split_once(' ').expect("a thread");
         let index = unfinished.remove(thread).unwrap_or_else(|| {

@@ -37,7 +37,8 @@ fn a_cluster_runs_behind_haproxy_in_ci() {
         "defaults\n mode tcp\n timeout connect 1s\n timeout client 1m\n timeout server 1m\n"
             .to_owned();
     for id in 1..=3 {
-        let (front, back) = (published(id), hosts.address(id));
+        let front = published(id);
+        let back = hosts.address(id);
         config +=
             &format!("listen n{id}\n bind {front}\n server n {back} check inter 200 rise 1\n");
     }
@@ -97,7 +98,8 @@ fn a_cluster_switches_to_tcp_and_back_under_writes_in_ci() {
     let mut nodes = [1, 2, 3].map(|id| start(id, false));
     leader(&nodes);
     assert!(TcpStream::connect(hosts.address(1)).is_err());
-    let (done, written) = (AtomicBool::new(false), AtomicU64::new(0));
+    let done = AtomicBool::new(false);
+    let written = AtomicU64::new(0);
     std::thread::scope(|scope| {
         let _done = Done(&done);
         scope.spawn(|| {
@@ -111,9 +113,11 @@ fn a_cluster_switches_to_tcp_and_back_under_writes_in_ci() {
             .into_iter()
             .flat_map(|is_tcp| [1, 2, 3].map(|id| (is_tcp, id)))
         {
-            let (before, was_leader) = (written.load(SeqCst), leader(&nodes) == id);
+            let before = written.load(SeqCst);
+            let was_leader = leader(&nodes) == id;
             let term = |nodes: &[Node]| nodes[id as usize % 3].status().expect("a status").term.0;
-            let (first_term, node) = (term(&nodes), &mut nodes[id as usize - 1]);
+            let first_term = term(&nodes);
+            let node = &mut nodes[id as usize - 1];
             node.signal(Signal::TERM);
             assert_eq!(node.wait(), Some(0));
             *node = start(id, is_tcp);

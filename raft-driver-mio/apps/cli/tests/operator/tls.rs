@@ -195,7 +195,8 @@ fn connect(hosts: &Hosts) -> StreamOwned<ClientConnection, TcpStream> {
 #[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn a_long_pipeline_arrives_whole() {
     let (hosts, _node) = start();
-    let (mut client, mut expected) = (connect(&hosts), String::new());
+    let mut client = connect(&hosts);
+    let mut expected = String::new();
     for number in 100..300 {
         let value = format!("$99999\r\n{}\r\n", number.to_string().repeat(33_333));
         write!(client, "*2\r\n$4\r\nECHO\r\n{value}").expect("sent");

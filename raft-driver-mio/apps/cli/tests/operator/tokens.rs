@@ -51,8 +51,10 @@ fn wait_for_version_2(hosts: &Hosts) {
 
 #[test]
 fn a_released_backup_is_restored_twice_and_a_survivor_is_recovered() {
-    let (hosts, mut last) = (Hosts::new(1), (1_000_000, 1_000_000));
-    let (node, file) = (start(&hosts, 1), hosts.path("backup"));
+    let hosts = Hosts::new(1);
+    let mut last = (1_000_000, 1_000_000);
+    let node = start(&hosts, 1);
+    let file = hosts.path("backup");
     std::fs::write(&file, "{\"keys\":0,\"crc32\":0}\n").expect("a file");
     run(&hosts, "restore", &file);
     rise(&hosts, &node, &mut last);
@@ -87,8 +89,10 @@ fn a_backup_from_ahead_of_the_clock_raises_them_too() {
         hosts.election_timeout = "--election-timeout=500ms";
         hosts
     };
-    let (old, mut last) = (alone(), (0, 0));
-    let (lost, file) = (start(&old, 1), old.path("backup"));
+    let old = alone();
+    let mut last = (0, 0);
+    let lost = start(&old, 1);
+    let file = old.path("backup");
     wait_for_version_2(&old);
     rise(&old, &lost, &mut last);
     crate::common::wait_until("the term has risen", || {
@@ -113,7 +117,8 @@ fn a_backup_from_ahead_of_the_clock_raises_them_too() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn they_rise_after_all_nodes_are_restored_from_one_moment_in_ci() {
-    let (hosts, mut last) = (Hosts::new(3), (0, 0));
+    let hosts = Hosts::new(3);
+    let mut last = (0, 0);
     let copy = |from: &str, to: &str| {
         for id in 1..=3 {
             let [from, to] = [from, to].map(|prefix| hosts.path(format!("{prefix}{id}")));

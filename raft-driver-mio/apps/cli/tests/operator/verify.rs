@@ -141,7 +141,8 @@ fn the_directories_and_backups_of_all_releases_are_intact_in_ci() {
     let directories = states.filter_map(|state| state.parent());
     let is_placeholder =
         |path: &PathBuf| fs::read(path).is_ok_and(|content| content.starts_with(b"raftgap1"));
-    let (mut checked, mut without_state) = (0, 0);
+    let mut checked = 0;
+    let mut without_state = 0;
     for path in directories.chain(backups.chain(images).map(PathBuf::as_path)) {
         let (status, text) = verify(path);
         assert!(status == Some(0) && text.contains(": intact"), "{text}");
@@ -233,7 +234,8 @@ fn a_node_starts_after_a_torn_write_but_not_after_damage_as_verify_says() {
     let value = intact.windows(4).position(|bytes| bytes == b"kept");
     damaged[value.expect("a value")] ^= 1;
     fs::write(&log, damaged).expect("a log");
-    let ((status, text), (refused, error)) = (verify(hosts.path(1)), hosts.refusal(1, &[]));
+    let (status, text) = verify(hosts.path(1));
+    let (refused, error) = hosts.refusal(1, &[]);
     assert_eq!((status, refused), (Some(1), Some(78)), "{text}");
     let cause = text.strip_prefix("raft verify: ").expect("an error");
     assert!(error.contains(cause.trim_end()), "{text}{error}");
@@ -252,7 +254,8 @@ fn a_node_starts_after_a_torn_write_but_not_after_damage_as_verify_says() {
 #[ignore = "slow: .ci/run runs it"]
 fn a_long_line_is_refused_under_a_memory_cap_in_ci() {
     let hosts = Hosts::new(1);
-    let (numbers, escapes) = ("1,".repeat(5 << 20), "\x7f".repeat(30 << 20));
+    let numbers = "1,".repeat(5 << 20);
+    let escapes = "\x7f".repeat(30 << 20);
     for line in [
         format!(r#"{{"key":"a","value":[{numbers}1]}}"#),
         format!(r#"{{"key":"a","value":["{escapes}"]}}"#),

@@ -34,7 +34,8 @@ impl Client {
     fn ask(&mut self, command: &str) -> String {
         let line = format!("{command}\r\n");
         self.0.get_mut().write_all(line.as_bytes()).expect("sent");
-        let (mut response, mut parts) = (Vec::new(), 1);
+        let mut response = Vec::new();
+        let mut parts = 1;
         while parts > 0 {
             let mut line = String::new();
             self.0.read_line(&mut line).expect("a response");

@@ -341,7 +341,8 @@ impl Client {
 
     /// Some libraries fail if one of these numbers is missing, even those of Redis's own buffers.
     fn info(&self, unix: Duration) -> String {
-        let (id, version) = (self.id, self.version);
+        let id = self.id;
+        let version = self.version;
         let name = String::from_utf8_lossy(&self.name);
         let age = unix.saturating_sub(self.connected_at.unwrap_or(unix));
         let (channels, patterns) = self.subscriptions.counts();

@@ -48,7 +48,9 @@ struct Pass {
 impl Follow {
     pub(super) fn parse(call: &Call) -> Parsed<Follow> {
         let syntax = Reply::error("ERR syntax error");
-        let (mut count, mut block, mut position) = (usize::MAX, None, 1);
+        let mut count = usize::MAX;
+        let mut block = None;
+        let mut position = 1;
         loop {
             match call.word(position).as_str() {
                 "COUNT" => {
@@ -160,9 +162,11 @@ impl Follow {
 
     /// Returns whether the pass is complete.
     fn collect(&mut self, pass: &mut Pass, store: &Store, share: usize) -> Result<bool, Reply> {
-        let (mut steps, mut is_full) = (0, false);
+        let mut steps = 0;
+        let mut is_full = false;
         while !is_full && let Some((name, known)) = self.streams.get_mut(pass.stream) {
-            let (seen, prefix) = (known.get_or_insert(pass.last), &name[STREAM_PREFIX.len()..]);
+            let seen = known.get_or_insert(pass.last);
+            let prefix = &name[STREAM_PREFIX.len()..];
             let changes = store.changes().after(*seen).ok_or_else(|| {
                 let last = store.changes().last();
                 let text = format!("ERR the changes after {seen} are unknown: read all keys, then continue from {last}");

@@ -47,7 +47,8 @@ impl Requests {
             return;
         }
         let input = self.input.take_chunk();
-        let (mut rest, mut commands) = (&input[..], 0);
+        let mut rest = &input[..];
+        let mut commands = 0;
         while self.may_take(client, steps) {
             let request = match self.held.take() {
                 Some(arguments) => Some(Request::Command(arguments)),
@@ -155,7 +156,8 @@ fn step(
 /// Performs the checks that are common to all commands, such as arity, authentication and size limits.
 fn check(client: &Client, arguments: &Arguments) -> Result<&'static Spec, Reply> {
     let spec = find(arguments.at(0)).ok_or_else(|| unknown(arguments))?;
-    let (length, arity) = (arguments.len(), spec.arity);
+    let length = arguments.len();
+    let arity = spec.arity;
     if length < arity.unsigned_abs().into() || (arity > 0 && length != arity as usize) {
         let text = format!("ERR wrong number of arguments for '{}' command", spec.name);
         return Err(Reply::Error(text.into()));

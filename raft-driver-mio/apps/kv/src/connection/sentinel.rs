@@ -44,7 +44,8 @@ impl Master {
         }
         let new = Master::current(members, leader)?;
         let (old_host, old_port) = std::mem::replace(self, new).address;
-        let (name, (host, port)) = (&members?.cluster, &self.address);
+        let name = &members?.cluster;
+        let (host, port) = &self.address;
         Some(format!("{name} {old_host} {old_port} {host} {port}"))
     }
 }
@@ -125,7 +126,8 @@ pub(super) fn role(call: &Call, port: Port) -> Reply {
 pub(super) fn info(call: &Call, leader: Leader) -> Reply {
     let master = call.members.and_then(|members| {
         let (host, port) = members.addresses.get(members.leader)?;
-        let (name, sentinels) = (&members.cluster, members.addresses.len());
+        let name = &members.cluster;
+let sentinels = members.addresses.len();
         let status = if leader == Leader::Lost { "odown" } else { "ok" };
         Some(format!(
             "master0:name={name},status={status},address={host}:{port},slaves=0,sentinels={sentinels}\r\n"

@@ -66,7 +66,8 @@ impl Step {
         }
         match reply {
             Reply::Array(replies) if !self.own.is_empty() => {
-                let (mut all, mut replies) = (Vec::new(), replies.into_iter());
+                let mut all = Vec::new();
+                let mut replies = replies.into_iter();
                 for (position, own) in self.own {
                     all.extend(replies.by_ref().take(position - all.len()));
                     all.push(own);
@@ -132,7 +133,8 @@ impl Steps {
             Work::Read(Read::Get(key)) => Some(key),
             _ => None,
         });
-        let (mut hits, mut misses) = (0, 0);
+        let mut hits = 0;
+        let mut misses = 0;
         for value in store.keys().values(keys) {
             match value {
                 Some(value) if self.output.write_short(value) => hits += 1,

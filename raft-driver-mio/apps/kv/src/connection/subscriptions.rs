@@ -177,7 +177,8 @@ impl Subscriptions {
 
     /// Writes a message that is not in the log, if the client has subscribed to its channel.
     pub(super) fn send_local(&self, channel: &[u8], text: &str, output: &mut Output, version: u8) {
-        let (channel, message) = (Bytes::from(channel), text.into());
+        let channel = Bytes::from(channel);
+        let message = text.into();
         if self.channels.contains(&channel) {
             output.push(&[&"message".into(), &channel, &message], version);
         }

@@ -96,7 +96,9 @@ impl Queue {
         if watched.is_broken {
             return Err(Reply::Aborted);
         }
-        let (mut own, mut steps, mut budget) = (Vec::new(), Vec::new(), Budget::default());
+        let mut own = Vec::new();
+        let mut steps = Vec::new();
+        let mut budget = Budget::default();
         let mut size = watched.memory();
         for (position, (spec, arguments)) in self.commands.iter().enumerate() {
             size += arguments.parsed_size() + size_of::<Write>();

@@ -9,7 +9,8 @@ use crate::store::ChangeId;
 impl Connection {
     /// Publishes `+switch-master` to this client, if the leader has changed since it was last told.
     pub(super) fn announce_master(&mut self, now: &Now) {
-        let (client, output) = (&mut self.client, &mut self.steps.output);
+        let client = &mut self.client;
+        let output = &mut self.steps.output;
         if client.subscriptions.len() > 0
             && let Some(master) = &mut client.master
             && let Some(text) = master.update(now.members, self.shared.leader())

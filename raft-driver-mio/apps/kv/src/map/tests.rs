@@ -14,7 +14,9 @@ impl Ranked for u16 {
 
 #[test]
 fn a_consumed_map_releases_the_entries_that_were_visited() {
-    let (value, mut map, mut seen) = (Arc::new(()), Map::<u16, _>::default(), 0);
+    let value = Arc::new(());
+    let mut map = Map::<u16, _>::default();
+    let mut seen = 0;
     for key in 0..5_000 {
         map.insert(key, Arc::clone(&value));
     }
@@ -29,7 +31,8 @@ fn a_consumed_map_releases_the_entries_that_were_visited() {
 
 /// Applies the same changes to a `Map` and a `BTreeMap`. Inserting 0 takes a clone instead, which later changes must not affect.
 fn agrees(changes: Vec<(bool, u16, u8)>) -> bool {
-    let (mut map, mut model) = (Map::<u16, _>::default(), BTreeMap::new());
+    let mut map = Map::<u16, _>::default();
+    let mut model = BTreeMap::new();
     let mut clones = Vec::new();
     for (inserts, key, value) in changes {
         let (ours, theirs) = match (inserts, value) {

@@ -88,7 +88,8 @@ impl ProgramGate {
         let mut waits = false;
         for id in unfit {
             let (first, latest) = self.unfit.entry(id).or_insert((now, now));
-            (*latest, self.condition_delay) = (now, delay);
+            *latest = now;
+            self.condition_delay = delay;
             waits |= now < *first + delay;
         }
         waits

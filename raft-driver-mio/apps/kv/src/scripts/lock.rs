@@ -44,8 +44,10 @@ impl Table {
             let reply = evaluate(tokens, &mut situation)?.reply()?;
             Ok((reply, situation.effect))
         };
-        let (missing, foreign) = (row(State::Missing)?, row(State::Foreign)?);
-        let (held, for_ever) = (row(State::Held)?, row(State::HeldForEver)?);
+        let missing = row(State::Missing)?;
+        let foreign = row(State::Foreign)?;
+        let held = row(State::Held)?;
+        let for_ever = row(State::HeldForEver)?;
         let (effect, only) = match (held.1, for_ever.1) {
             (Some(effect), Some(same)) if effect == same => (effect, Only::Always),
             (Some(effect @ (Effect::Expire(_) | Effect::Prolong(_))), None) => (effect, Only::With),

@@ -60,7 +60,8 @@ impl Server {
     ///
     /// The socket cannot be registered, or it is not on loopback although the store is, and so may lack a password.
     pub fn serve_sentinel(&self, listener: StdTcpListener) -> io::Result<()> {
-        let (address, store) = (listener.local_addr()?, self.address);
+        let address = listener.local_addr()?;
+        let store = self.address;
         if store.ip().is_loopback() && !address.ip().is_loopback() {
             let text = format!("{address} is not loopback, but the store on {store} is");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));

@@ -158,8 +158,11 @@ impl Sockets {
 
     /// `apply` applies committed entries: see [`Replicated::run_event_loop`].
     pub(super) fn run(mut self, apply: &mut dyn FnMut() -> bool) {
-        let (mut events, started) = (Events::with_capacity(1024), Instant::now());
-        let (mut wait, mut next_refresh, mut has_stopped) = (Duration::ZERO, started, false);
+        let mut events = Events::with_capacity(1024);
+        let started = Instant::now();
+        let mut wait = Duration::ZERO;
+        let mut next_refresh = started;
+        let mut has_stopped = false;
         let mut is_deferring = false;
         info!(target: TARGET, event = "kv_ready", node = self.member.store.id().0, listen = %self.address);
         while !self.service.has_shut_down() {
@@ -248,7 +251,8 @@ impl Sockets {
     /// This must precede the closing of connections, or a client's retry could reach this member again.
     fn stop_listening(&mut self) {
         if std::mem::take(&mut self.member.is_listening) {
-            (self.listener, self.sentinel) = (None, None);
+            self.listener = None;
+            self.sentinel = None;
             *self.signal.sentinel() = None;
             self.refresh_members();
         }
@@ -353,10 +357,8 @@ impl Sockets {
         let socket = Stream::new(socket, access.tls.clone(), self.last_token.0, &self.tls)?;
         self.has_tls |= access.tls.is_some();
         self.service.set_password(access.password.as_deref());
-        let (id, offset) = (
-            self.last_token.0,
-            i32::from(local.port()) - i32::from(self.address.port()),
-        );
+        let id = self.last_token.0;
+        let offset = i32::from(local.port()) - i32::from(self.address.port());
         match token {
             SENTINEL => self.service.accept_sentinel(id, socket, reached, offset),
             _ => self.service.accept(id, socket, reached),

@@ -61,7 +61,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             let _ = socket.write_all(error.as_bytes());
             return;
         }
-        let (settings, shared) = (Arc::clone(&self.settings), Arc::clone(&self.shared));
+        let settings = Arc::clone(&self.settings);
+        let shared = Arc::clone(&self.shared);
         let connection = Connection::sharing(id as u64, settings, shared);
         self.clients
             .insert(id, Client::new(connection, socket, reached));

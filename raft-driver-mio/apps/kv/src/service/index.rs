@@ -81,7 +81,8 @@ impl Index {
 
     /// Returns the matches and the last examined change, or `None` if any client may be concerned.
     fn search(&self, store: &Store) -> Option<(Search<'_>, ChangeId)> {
-        let (mut search, starts) = (Search::default(), self.starts()?);
+        let mut search = Search::default();
+        let starts = self.starts()?;
         let mut work = 0;
         // If changes have been discarded, for example by a snapshot, the clients must learn that they may have missed some.
         for change in store.changes().after(self.seen)? {

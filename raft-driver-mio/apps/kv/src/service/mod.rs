@@ -158,7 +158,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     /// With [`Inline`](raft_replica::member::Inline), call this at each [`Output::Wait`](raft_replica::member::Output::Wait), and sleep for
     /// the shorter of the two durations. Do not take results from the member yourself, because the service collects them.
     pub fn turn(&mut self, host: &mut H, now: &dyn Fn() -> Duration, unix: Duration) -> Duration {
-        let (began, members) = (now(), self.members.clone());
+        let began = now();
+        let members = self.members.clone();
         let cluster = self.cluster_time(host.time(), began);
         self.writes.time = cluster;
         let turn = &Serving {

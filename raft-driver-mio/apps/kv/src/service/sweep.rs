@@ -18,7 +18,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 impl<H: Host, S: Read + Write> Service<H, S> {
     /// Keeps the commands of clients that have given up from running when a leader returns, and frees their connections.
     fn drop_gone_clients(&mut self, host: &mut H) {
-        let (has_leader, clients) = (host.has_leader(), self.clients.iter_mut());
+        let has_leader = host.has_leader();
+        let clients = self.clients.iter_mut();
         let gone: Vec<_> = clients
             .filter_map(|(id, client)| client.is_gone(has_leader).then_some(*id))
             .collect();

@@ -28,7 +28,8 @@ impl Trie {
     /// Adds a pattern that is not in the set.
     pub(super) fn insert(&mut self, pattern: &Bytes) {
         let path = path(pattern);
-        let (mut node, mut rest) = (self, &path[..]);
+        let mut node = self;
+        let mut rest = &path[..];
         while let Some(&first) = rest.first() {
             let at = node.find(first).unwrap_or_else(|at| {
                 let label = rest.to_vec();
@@ -218,7 +219,8 @@ mod tests {
     fn the_candidates_are_the_matching_patterns_and_some_with_a_class() {
         let patterns = strings(b"ab*?[]\\", 4);
         let trie = trie(&patterns);
-        let (start, mut walk) = (Walk::new(&trie), Walk::default());
+        let start = Walk::new(&trie);
+        let mut walk = Walk::default();
         for text in strings(b"ab\\", 4) {
             walk.reset_to(&start);
             walk.feed(&text, &mut { u64::MAX }).unwrap();
@@ -255,7 +257,8 @@ mod tests {
                 let patterns: Vec<Bytes> = (0..count)
                     .map(|number| pattern(number)[..].into())
                     .collect();
-                let (trie, mut steps) = (trie(&patterns), 1_000);
+                let trie = trie(&patterns);
+                let mut steps = 1_000;
                 let mut walk = Walk::new(&trie);
                 walk.feed(b"config:xy", &mut steps).unwrap();
                 assert_eq!(walk.candidates().count(), 0);

@@ -104,7 +104,8 @@ impl Block {
 
     /// Counts the changes up to and including `id`.
     pub(super) fn count_through(&self, id: ChangeId) -> usize {
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         while low < high {
             let middle = low.midpoint(high);
             if self.id(middle) <= id {

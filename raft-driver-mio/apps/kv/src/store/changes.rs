@@ -79,7 +79,8 @@ impl Changes {
             _ => (memory / 4).clamp(SNAPSHOT_CHANGE_BYTES as u64, RECENT_MEMORY as u64) as usize,
         };
         while let Some(first) = self.blocks.front() {
-            let (count, size) = (self.count - first.len(), self.size - first.size);
+            let count = self.count - first.len();
+            let size = self.size - first.size;
             let is_in_image = count < SNAPSHOT_CHANGES && size <= SNAPSHOT_CHANGE_BYTES;
             let fits = self.size + self.count * CHANGE_OVERHEAD <= max_memory;
             if is_in_image || (fits && time.saturating_sub(first.time) < RECENT_MICROS) {
@@ -138,9 +139,12 @@ struct Saved {
 
 impl From<Changes> for Saved {
     fn from(changes: Changes) -> Self {
-        let (mut kept, mut size, mut forgotten) = (Vec::new(), 0, changes.forgotten);
+        let mut kept = Vec::new();
+        let mut size = 0;
+        let mut forgotten = changes.forgotten;
         for change in changes.blocks.iter().flat_map(|block| block.from(0)).rev() {
-            let (id, change) = (change.id, change.to_change());
+            let id = change.id;
+            let change = change.to_change();
             size += change.size();
             let is_flushed = matches!(
                 kept.last(),
@@ -191,7 +195,8 @@ mod tests {
 
     #[test]
     fn changes_of_all_sizes_read_back_from_any_id_and_after_an_undo() {
-        let (mut changes, mut model) = (Changes::default(), Vec::new());
+        let mut changes = Changes::default();
+        let mut model = Vec::new();
         for number in 0..2_000 {
             let key = Bytes::from(vec![number as u8; number % 150]);
             let event =

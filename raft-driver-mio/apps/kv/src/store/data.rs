@@ -352,7 +352,8 @@ impl Data {
         let Some(old) = self.keys.get(&key) else {
             return if get { Reply::Nil } else { Reply::Integer(0) };
         };
-        let (value, before) = (old.value.clone(), old.due);
+        let value = old.value.clone();
+        let before = old.due;
         let after = match expiry {
             Expiry::Never => NEVER,
             Expiry::Keep => before,

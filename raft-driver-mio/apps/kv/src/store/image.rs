@@ -214,7 +214,8 @@ impl Collect for Keys {
 
     fn collect(&mut self, saved: Saved<Bytes>) {
         let (due, unix) = saved.expiry.unwrap_or((NEVER, 0));
-        let (value, index) = (saved.value, saved.index);
+        let value = saved.value;
+        let index = saved.index;
         let entry = Entry { value, due, index };
         self.put(saved.key.into(), entry, unix, Reuse::IfSimilar);
     }
@@ -273,7 +274,8 @@ mod tests {
     fn image() -> Vec<u8> {
         let mut store = Store::default();
         for (name, due) in [("brief", 70_000), ("lasting", NEVER)] {
-            let (value, index) = (Bytes::from("value"), 300);
+            let value = Bytes::from("value");
+            let index = 300;
             let key = Bytes::from(name).into();
             let entry = Entry { value, due, index };
             store.data.keys.put(key, entry, 9, Reuse::IfSimilar);

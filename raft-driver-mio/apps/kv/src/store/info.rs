@@ -31,7 +31,9 @@ pub(super) fn info(
     sections: &[String],
     local: &[(&str, &str, u64)],
 ) -> Reply {
-    let (keys, expires, memory) = (keys.len(), keys.with_expiry(), keys.memory + once);
+    let expires = keys.with_expiry();
+    let memory = keys.memory + once;
+    let keys = keys.len();
     let all = [
         (
             "Server",

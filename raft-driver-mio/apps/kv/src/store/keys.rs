@@ -95,7 +95,8 @@ impl Keys {
         &self,
         keys: impl Iterator<Item = &'a Key>,
     ) -> [Option<&(Bytes, Entry)>; LOOKUP_BATCH] {
-        let (mut hashes, mut count) = ([0; LOOKUP_BATCH], 0);
+        let mut hashes = [0; LOOKUP_BATCH];
+        let mut count = 0;
         for key in keys.take(LOOKUP_BATCH) {
             hashes[count] = key.hash();
             count += 1;
@@ -261,7 +262,8 @@ mod tests {
     fn a_key_that_gets_a_new_expiry_keeps_its_name_once() {
         let mut keys = Keys::default();
         for due in [1, 2] {
-            let (value, index) = (Bytes::default(), 0);
+            let value = Bytes::default();
+            let index = 0;
             let key = Bytes::from(vec![b'k'; 1_000]).into();
             keys.put(key, Entry { value, due, index }, 0, Reuse::IfSimilar);
         }

@@ -81,7 +81,8 @@ impl StateMachine for Store {
     const MIN_VERSION: u32 = 2;
 
     fn apply(&mut self, command: Command, at: &At) -> Vec<Reply> {
-        let (index, is_version_1) = (at.index.0, at.version < 2);
+        let index = at.index.0;
+        let is_version_1 = at.version < 2;
         self.time = micros(at.time);
         if !is_version_1 {
             self.tokens.advance(at.term.0, index);

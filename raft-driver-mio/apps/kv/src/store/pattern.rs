@@ -19,7 +19,8 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8], budget: &mut Budget) -> Resul
 
 /// Returns `None` if the comparison needs more than `max_steps`.
 fn compare(pattern: &[u8], text: &[u8], steps: &mut u64, max_steps: u64) -> Option<bool> {
-    let (mut pattern, mut text) = (pattern, text);
+    let mut pattern = pattern;
+    let mut text = text;
     // The backtracking point: the pattern after the last `*`, and the text that this `*` has not consumed.
     let mut retry: Option<(&[u8], &[u8])> = None;
     while *steps < max_steps {

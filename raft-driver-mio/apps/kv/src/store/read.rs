@@ -78,7 +78,8 @@ impl Reader<'_> {
                 .scan(*cursor, *count, pattern, budget)
                 .unwrap_or_else(|refused| refused),
             Read::Keys(pattern) => {
-                let (all, mut found) = ((u64::MAX, u64::MAX), Vec::new());
+                let all = (u64::MAX, u64::MAX);
+                let mut found = Vec::new();
                 let end = self.keys.search(0, all, pattern, &mut found, budget);
                 array(end.map(|_| found))
             }
@@ -140,7 +141,8 @@ impl Keys {
         found: &mut Vec<Reply>,
         budget: &mut Budget,
     ) -> Result<u64, Refused> {
-        let (mut seen, begin) = (0, budget.steps);
+        let mut seen = 0;
+        let begin = budget.steps;
         self.scan_until(cursor, |_, name, entry| {
             seen += 1;
             budget.work(VISIT_STEPS)?;
@@ -170,7 +172,9 @@ impl Keys {
         prefix: &[u8],
         times: (Duration, Duration),
     ) -> (u64, Vec<Reply>) {
-        let (mut seen, mut size, mut chosen) = (0, 0, Vec::new());
+        let mut seen = 0;
+        let mut size = 0;
+        let mut chosen = Vec::new();
         let Ok(next) = self.scan_until::<Infallible>(cursor, |hash, name, entry| {
             seen += 1;
             if self.is_live(entry) && name.starts_with(prefix) {
@@ -191,7 +195,8 @@ impl Keys {
                 NEVER => -1,
                 _ => self.date(&Key::stored(hash, name.clone()), entry, times),
             };
-            let [name, value] = [name.clone(), entry.value.clone()];
+            let name = name.clone();
+            let value = entry.value.clone();
             found.extend([
                 Reply::Bytes(name),
                 Reply::Bytes(value),
@@ -207,7 +212,8 @@ impl Keys {
         cursor: u64,
         mut take: impl FnMut(u64, &'a Bytes, &'a Entry) -> Result<bool, E>,
     ) -> Result<u64, E> {
-        let (mut has_enough, mut last) = (false, None);
+        let mut has_enough = false;
+        let mut last = None;
         for (hash, name, entry) in self.entries.from(&Key::first(cursor)) {
             // A cursor is a hash, so a scan can only stop between keys with different hashes.
             if has_enough && last != Some(hash) {

@@ -28,7 +28,8 @@ impl Store {
     ) -> Vec<Reply> {
         let mut replies = Vec::with_capacity(writes.len());
         let mut group = Vec::with_capacity(writes.len().min(LOOKUP_BATCH));
-        let (mut size, mut steps) = (0, 0);
+        let mut size = 0;
+        let mut steps = 0;
         while writes.len() > 0 {
             group.extend(writes.by_ref().take(LOOKUP_BATCH));
             if group.len() > 1 {
@@ -49,7 +50,8 @@ impl Store {
     }
 
     fn write(&mut self, write: Write, context: &ApplyContext, budget: &mut Budget) -> Reply {
-        let (context, data) = (&self.with_other_memory(context), &mut self.data);
+        let context = &self.with_other_memory(context);
+        let data = &mut self.data;
         let reply = match write {
             Write::Set(set) => data.set(set, context, budget),
             Write::SetMany {

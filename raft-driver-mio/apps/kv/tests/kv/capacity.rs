@@ -94,7 +94,8 @@ fn a_write_that_waits_for_the_capacities_never_runs_if_its_client_leaves_or_time
     server.service.ready(1, false, true);
     server.pass(10 * SECOND);
     assert!(server.output(0).starts_with("-TRYAGAIN") && !server.is_open(1));
-    (server.host.has_leader, server.host.is_leaderless) = (true, false);
+    server.host.has_leader = true;
+    server.host.is_leaderless = false;
     server.send(&["EXISTS a b"]);
     assert_eq!(server.output(2), ":0\r\n");
 }

@@ -28,7 +28,8 @@ fn no_command_waits_for_an_image() {
     }
     let mut times = Vec::new();
     let mut run = |member: &mut Member, command: &str| {
-        let (before, begin) = (waited(), Instant::now());
+        let before = waited();
+        let begin = Instant::now();
         member.run(&mut connection, command);
         let time = begin.elapsed();
         times.push(time.saturating_sub(waited() - before));
@@ -45,7 +46,8 @@ fn no_command_waits_for_an_image() {
         run(&mut member, &format!("GET {key}"));
     }
     image.join().unwrap().unwrap();
-    let (count, slowest) = (times.len(), times.iter().max().unwrap());
+    let count = times.len();
+    let slowest = times.iter().max().unwrap();
     println!("the copy took {copy:?}, the slowest of {count} commands {slowest:?}");
     assert!(copy.max(*slowest) < Duration::from_millis(10));
 }

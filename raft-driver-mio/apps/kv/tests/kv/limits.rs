@@ -8,7 +8,8 @@ use super::member::{Member, bulk};
 fn what_is_above_a_limit_is_refused_before_it_enters_the_log() {
     let mut member = Member::new();
     let mut connection = member.connect();
-    let (key, value) = ("k".repeat(1_025), "v".repeat(1024 * 1024 + 1));
+    let key = "k".repeat(1_025);
+    let value = "v".repeat(1024 * 1024 + 1);
     let most = &value[1..];
     for (words, limit) in [
         (vec!["SET", &key, "v"], "`key`, 1024 bytes"),
@@ -95,7 +96,8 @@ fn a_client_that_never_reads_gets_backpressure_in_ci() {
     let mut connection = member.connect();
     let value = "v".repeat(60_000);
     member.send(&mut connection, &bulk(&["SET", "a", &value]));
-    let (mut sent, mut reads) = (0, 0);
+    let mut sent = 0;
+    let mut reads = 0;
     while connection.wants_input() {
         connection.receive(&b"GET a\r\n".repeat(1_000));
         sent += 1_000;

@@ -8,7 +8,8 @@ use super::member::{Member, bulk};
 
 #[test]
 fn an_image_is_checked_without_a_second_state() {
-    let (mut member, mut image) = (Member::new(), Vec::new());
+    let mut member = Member::new();
+    let mut image = Vec::new();
     for key in 0..200 {
         member.ask(
             &mut member.connect(),
@@ -41,8 +42,10 @@ fn a_recent_change_takes_little_more_than_its_key() {
 
 #[test]
 fn a_value_that_an_image_shares_is_not_overwritten() {
-    let (mut member, mut image) = (Member::new(), Vec::new());
-    let (mut connection, old) = (member.connect(), "a".repeat(100));
+    let mut member = Member::new();
+    let mut image = Vec::new();
+    let mut connection = member.connect();
+    let old = "a".repeat(100);
     member.ask(&mut connection, &["SET", "key", &old]);
     let write = member.replica.image().unwrap();
     member.ask(&mut connection, &["SET", "key", &"b".repeat(100)]);

@@ -130,7 +130,8 @@ fn clients_share_an_entry() {
 fn gets_that_are_looked_up_together_keep_their_order() {
     let mut member = Member::new();
     let mut connection = member.connect();
-    let (mut gets, mut expected) = (Vec::new(), String::new());
+    let mut gets = Vec::new();
+    let mut expected = String::new();
     for key in 0..100 {
         let value = key.to_string().repeat([0, 1, 200, 20_000, 70_000][key % 5]);
         gets.push(format!("GET {key}"));

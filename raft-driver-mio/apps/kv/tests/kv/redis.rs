@@ -273,7 +273,8 @@ fn two_clients_get_the_same_replies_as_from_redis() {
         for (index, call) in calls.iter().enumerate() {
             let our_reply = member.send(&mut ours[call.client], &call.bytes());
             let their_reply = ask(&mut theirs[call.client], &call.bytes());
-            let (our_reply, their_reply) = (call.normal(&our_reply), call.normal(&their_reply));
+            let our_reply = call.normal(&our_reply);
+            let their_reply = call.normal(&their_reply);
             assert_eq!(our_reply, their_reply, "command {index}, {:?}", call.words);
         }
     });
@@ -284,7 +285,8 @@ fn two_clients_get_the_same_replies_as_from_redis() {
 fn a_pipeline_gets_the_same_replies_as_single_commands() {
     check("pipeline", |calls| {
         let mut member = Member::new();
-        let (mut ours, mut theirs) = (member.connect(), connect());
+        let mut ours = member.connect();
+        let mut theirs = connect();
         ask(&mut theirs, b"FLUSHALL\r\n");
         let bytes: Vec<u8> = calls.iter().flat_map(Call::bytes).collect();
         let our_replies = member.send(&mut ours, &bytes);
@@ -293,7 +295,8 @@ fn a_pipeline_gets_the_same_replies_as_single_commands() {
             let mut our_reply = Vec::new();
             read_reply(&mut our_replies, &mut our_reply);
             let their_reply = ask(&mut theirs, &call.bytes());
-            let (our_reply, their_reply) = (call.normal(&our_reply), call.normal(&their_reply));
+            let our_reply = call.normal(&our_reply);
+            let their_reply = call.normal(&their_reply);
             assert_eq!(our_reply, their_reply, "command {index}, {:?}", call.words);
         }
     });
@@ -305,7 +308,8 @@ fn lock_scripts_get_the_same_replies_as_from_redis() {
         return;
     };
     let mut member = Member::new();
-    let (mut ours, mut theirs) = (member.connect(), redis.connect());
+    let mut ours = member.connect();
+    let mut theirs = redis.connect();
     for (script, _) in LOCKS {
         for state in STATES {
             for words in [

@@ -35,7 +35,9 @@ fn checksum(version: u32) -> u32 {
     settings.limits.memory = 1_000_000;
     settings.limits.value = 100_000;
     let mut connection = Connection::new(1, Arc::new(settings));
-    let (mut store, mut sum, mut index) = (Store::default(), crc32fast::Hasher::new(), 0);
+    let mut store = Store::default();
+    let mut sum = crc32fast::Hasher::new();
+    let mut index = 0;
     let now = Now {
         unix: Duration::from_secs(1_700_000_000),
         ..Now::default()

@@ -31,7 +31,8 @@ fn response(member: &Member<'_>, took_over: bool, doubtful: &[NodeId]) -> Comman
 
 #[test]
 fn only_a_leader_that_has_taken_over_confirms_and_only_the_request_that_it_has_seen() {
-    let (mut member, mut request) = (Member::new(), Request::permanent(1));
+    let mut member = Member::new();
+    let mut request = Request::permanent(1);
     assert_eq!(advance(&mut member, &mut request, 10), None);
     let late = response(&member, true, &[]);
     // The program may start in this gap.
@@ -51,7 +52,8 @@ fn only_a_leader_that_has_taken_over_confirms_and_only_the_request_that_it_has_s
 fn a_leader_waits_for_the_conditions_of_each_unfit_node_and_again_after_its_absence() {
     let mut gate = ProgramGate::default();
     let mut waits = |unfit: &[u64], seconds| {
-        let (now, timeout) = (Duration::from_secs(seconds), Duration::from_secs(1));
+        let now = Duration::from_secs(seconds);
+        let timeout = Duration::from_secs(1);
         gate.awaits_conditions(unfit.iter().copied().map(NodeId), now, timeout)
     };
     assert!(!waits(&[], 0));
@@ -62,8 +64,10 @@ fn a_leader_waits_for_the_conditions_of_each_unfit_node_and_again_after_its_abse
 
 #[test]
 fn a_restore_outlasts_the_wait_for_conditions() {
-    let (mut member, mut request) = (Member::new(), Request::temporary(1));
-    let (mut gate, timeout) = (ProgramGate::default(), Duration::from_secs(10));
+    let mut member = Member::new();
+    let mut request = Request::temporary(1);
+    let mut gate = ProgramGate::default();
+    let timeout = Duration::from_secs(10);
     let mut now = Duration::ZERO;
     let outcome = loop {
         now += request.command().0;
@@ -85,7 +89,8 @@ fn a_restore_outlasts_the_wait_for_conditions() {
 
 #[test]
 fn the_mark_expires_until_keys_may_have_been_written_and_never_afterwards() {
-    let (mut member, mut first) = (Member::new(), Request::permanent(1));
+    let mut member = Member::new();
+    let mut first = Request::permanent(1);
     let is_permanent = |member: &mut Member<'_>| run(member, &format!("TTL {MARK}")) == ":-1\r\n";
     assert_eq!(advance(&mut member, &mut first, 10), None);
     assert!(!is_permanent(&mut member));
@@ -106,7 +111,8 @@ fn the_mark_expires_until_keys_may_have_been_written_and_never_afterwards() {
 
 #[test]
 fn a_leader_that_cannot_commit_starts_its_program_only_if_there_was_never_a_restore() {
-    let (mut gate, raised) = (ProgramGate::default(), Term(1_700_000_000_000));
+    let mut gate = ProgramGate::default();
+    let raised = Term(1_700_000_000_000);
     gate.observe(Member::new().replica.state(), Some(Term(1)));
     assert!(!gate.start(Term(2), false) && !gate.start(raised, true));
     assert!(gate.start(Term(2), true));
@@ -114,7 +120,8 @@ fn a_leader_that_cannot_commit_starts_its_program_only_if_there_was_never_a_rest
 
 #[test]
 fn a_deposed_leader_does_not_confirm_a_request_of_a_later_term() {
-    let (mut member, mut request) = (Member::new(), Request::permanent(1));
+    let mut member = Member::new();
+    let mut request = Request::permanent(1);
     member.term = Term(2);
     assert_eq!(advance(&mut member, &mut request, 10), None);
     member.propose(response(&member, true, &[]));
@@ -124,8 +131,9 @@ fn a_deposed_leader_does_not_confirm_a_request_of_a_later_term() {
 #[test]
 fn a_request_times_out_after_the_stop_time_and_leaves_only_the_mark_of_an_unfinished_restore() {
     for (stop_time, is_unfinished) in [(0, false), (5, true)] {
-        let (mut member, mut request, mut gate) =
-            (Member::new(), Request::permanent(1), ProgramGate::default());
+        let mut member = Member::new();
+        let mut request = Request::permanent(1);
+        let mut gate = ProgramGate::default();
         if is_unfinished {
             run(&mut member, &format!("SET {MARK} 'restoring 2-0'"));
         }

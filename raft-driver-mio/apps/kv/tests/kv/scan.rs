@@ -16,7 +16,9 @@ fn a_scan_shows_one_state_whatever_changes() {
     }
     member.run(&mut writer, "SET ends 1 PX 10000");
     let end = member.now.unix + Duration::from_secs(10);
-    let (mut cursor, mut parts, mut found) = ("0".to_owned(), 0, BTreeMap::new());
+    let mut cursor = "0".to_owned();
+    let mut parts = 0;
+    let mut found = BTreeMap::new();
     while parts == 0 || cursor != "0" {
         let reply = member.run(&mut reader, &format!("RAFT SCAN {cursor}"));
         assert!(reply.len() < 300_000, "a part has {} bytes", reply.len());

@@ -176,7 +176,8 @@ impl Server {
     /// Each text comes from a new client, and all arrive in one turn.
     pub(super) fn send(&mut self, texts: &[&str]) {
         for text in texts {
-            let (id, socket) = (self.sockets.len(), Socket::default());
+            let id = self.sockets.len();
+            let socket = Socket::default();
             socket.0.borrow_mut().0.extend(format!("{text}\n").bytes());
             self.service.accept(id, socket.clone(), None);
             self.sockets.insert(id, socket);
@@ -186,7 +187,8 @@ impl Server {
 
     /// Connects to a sentinel port that is 20,000 above the store's.
     pub(super) fn connect_to_sentinel(&mut self) {
-        let (id, socket) = (self.sockets.len(), Socket::default());
+        let id = self.sockets.len();
+        let socket = Socket::default();
         self.service
             .accept_sentinel(id, socket.clone(), None, 20_000);
         self.sockets.insert(id, socket);
@@ -202,7 +204,8 @@ impl Server {
 
     /// Returns how many turns the service has asked for.
     pub(super) fn pass(&mut self, time: Duration) -> usize {
-        let (end, mut turns) = (self.now + time, 0);
+        let end = self.now + time;
+        let mut turns = 0;
         while let now = self.now
             && now <= end
         {
@@ -234,7 +237,8 @@ impl Server {
 #[test]
 fn many_busy_clients_form_two_groups_unless_these_are_small() {
     for (bytes, proposed) in [(2_000, &[21, 10, 10][..]), (1, &[21, 21])] {
-        let (mut server, set) = (Server::new(true), format!("SET a {}", "v".repeat(bytes)));
+        let mut server = Server::new(true);
+        let set = format!("SET a {}", "v".repeat(bytes));
         server.send(&[&*set; 21]);
         server.host.has_leader = false;
         server.send(&[&*set; 21]);
@@ -369,7 +373,8 @@ fn a_stop_within_a_pipeline_is_an_error_because_a_retry_would_repeat_its_writes(
     assert_eq!(server.output(0), ":1\r\n");
     server.host.has_leader = false;
     server.send(&["INCR b\nGET b"]);
-    (server.host.has_leader, server.host.stops_after_write) = (true, true);
+    server.host.has_leader = true;
+    server.host.stops_after_write = true;
     server.pass(SECOND);
     let output = server.output(1);
     assert!(

@@ -166,13 +166,15 @@ fn a_shortage_begins_near_the_limit_and_ends_well_below_it() {
         let pause = guard.check(resident * MIB, 1_000 * MIB, || false);
         (guard.is_short(), pause.as_millis())
     });
-    let (short, near) = ((true, 10), (false, 10));
+    let short = (true, 10);
+    let near = (false, 10);
     assert_eq!(checks, [(false, 800), near, short, short, near, near]);
 }
 
 #[test]
 fn a_report_is_renewed_every_second_and_at_once_if_retained_values_grow() {
-    let (mild, severe) = (Some(report(1, &[900])), Some(report(1, &[900, 930])));
+    let mild = Some(report(1, &[900]));
+    let severe = Some(report(1, &[900, 930]));
     assert_ne!(mild, severe);
     let mut guard = MemoryGuard::new(NodeId(1));
     for (millis, resident, retains, expected) in [

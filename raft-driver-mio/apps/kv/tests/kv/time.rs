@@ -136,7 +136,8 @@ fn the_replies_of_once_expire_without_any_client() {
         member.run(&mut connection, &lines);
     }
     member.restart();
-    let (proposals, size) = (member.proposals, member.replica.state().size_hint());
+    let proposals = member.proposals;
+    let size = member.replica.state().size_hint();
     member.pass(Duration::from_secs(599));
     assert_eq!(member.replica.state().size_hint(), size, "none goes early");
     for _ in 0..300 {

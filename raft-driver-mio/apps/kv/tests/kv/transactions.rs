@@ -29,8 +29,10 @@ fn a_transaction_that_reaches_any_limit_leaves_no_trace() {
         ("EVALSHA abc 1 a me\n".into(), "NOSCRIPT"),
     ] {
         let mut member = Member::new();
-        let mut client =
-            member.connect_limited(|limits| (limits.memory, limits.value) = (100_000, 100_000));
+        let mut client = member.connect_limited(|limits| {
+            limits.memory = 100_000;
+            limits.value = 100_000;
+        });
         member.run(&mut client, &format!("SET a {large}"));
         let before = rmp_serde::to_vec(member.replica.state()).unwrap();
         member.run(
@@ -52,7 +54,10 @@ fn a_transaction_that_reaches_any_limit_leaves_no_trace() {
 #[test]
 fn a_transaction_does_not_run_after_its_watch_was_refused() {
     let mut member = Member::new();
-    let mut client = member.connect_limited(|limits| (limits.key, limits.request) = (5, 100));
+    let mut client = member.connect_limited(|limits| {
+        limits.key = 5;
+        limits.request = 100;
+    });
     let transaction = "MULTI\nINCR n\nEXEC";
     for keys in ["toolong", "a b c d e f g", &"a ".repeat(50)] {
         let reply = member.run(&mut client, &format!("WATCH {keys}\n{transaction}"));

@@ -55,7 +55,8 @@ fn replay<S: Storage + Serialize>(
 
 #[test]
 fn old_and_new_members_agree_through_an_upgrade() {
-    let (mut leader, mut log) = (Member::new(), Log::new());
+    let mut leader = Member::new();
+    let mut log = Log::new();
     let mut client = leader.connect_limited(|limits| limits.value = 3);
     let mut session = Session::<Store>::new(Some(NodeId(1)), 1);
     let mut count = |leader: &mut Member, log: &mut Log| {
@@ -134,7 +135,8 @@ fn an_unknown_command_or_field_stops_a_member_unless_the_field_is_empty() {
     };
     assert_eq!(apply(request_with("S", &[])), Ok(()));
     assert_eq!(apply(request_with("S", &[("new", 0)])), Ok(()));
-    let (index, name) = (LogIndex(1), "new".to_owned());
+    let index = LogIndex(1);
+    let name = "new".to_owned();
     assert_eq!(
         apply(request_with("S", &[("new", 1)])),
         Err(ApplyError::UnknownPart { index, name })

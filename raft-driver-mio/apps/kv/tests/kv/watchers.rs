@@ -19,7 +19,8 @@ const WAITS: [(&str, &str); 8] = [
 ];
 
 fn server_with(lines: impl Iterator<Item = String>) -> Server {
-    let (mut server, lines) = (Server::new(true), lines.collect::<Vec<_>>());
+    let mut server = Server::new(true);
+    let lines = lines.collect::<Vec<_>>();
     server.send(&lines.iter().map(String::as_str).collect::<Vec<_>>());
     (0..lines.len()).for_each(|id| drop(server.output(id)));
     server
@@ -172,7 +173,8 @@ fn random_clients_receive_what_they_would_if_every_change_woke_them_in_ci() {
                 *line = line.replacen('#', &below(4).to_string(), 1);
             }
         }
-        let (sender, mut expected) = (below(8), [const { Vec::new() }; 8]);
+        let sender = below(8);
+        let mut expected = [const { Vec::new() }; 8];
         if references[sender].waits_until().is_none() {
             server.send_as(sender, &lines[0]);
             let reply = server.host.member.run(&mut references[sender], &lines[0]);

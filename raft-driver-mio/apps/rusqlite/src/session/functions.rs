@@ -40,7 +40,9 @@ pub(super) fn replace(db: &Connection, state: &Arc<Mutex<State>>) -> Result<()> 
         key: Vec::new(),
     }));
     for (name, arity) in impure(db)? {
-        let (key, state, dates) = (name.clone(), state.clone(), dates.clone());
+        let key = name.clone();
+        let state = state.clone();
+        let dates = dates.clone();
         let function = move |call: &mut Context| {
             let run = &mut state.lock().unwrap().run;
             let result = evaluate(run, &mut dates.lock().unwrap(), &name, call);

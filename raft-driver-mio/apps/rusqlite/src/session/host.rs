@@ -78,7 +78,8 @@ fn lacks_memory() -> bool {
 /// Call this right after SQLite has run, before another system call can fail.
 pub(super) fn note() {
     if !has_no_cause() {
-        let (seen, call) = (SEEN.get(), failed_call());
+        let seen = SEEN.get();
+        let call = failed_call();
         let is_unreadable = cfg!(unix) && call.is_some_and(|code| UNREADABLE.contains(&code));
         SEEN.set(Seen {
             any: true,
@@ -155,7 +156,8 @@ impl<P: Procedure> Guarded<P> {
         result: Result<T, Error>,
         work: &Work<P>,
     ) -> io::Result<Ending<T>> {
-        let (seen, is_call) = (SEEN.take(), matches!(work, Work::Call(_)));
+        let seen = SEEN.take();
+        let is_call = matches!(work, Work::Call(_));
         if seen.lacks_memory {
             return Err(classify(ErrorKind::OutOfMemory.into()));
         }

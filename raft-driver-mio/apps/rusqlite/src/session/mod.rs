@@ -369,10 +369,8 @@ impl<P: Procedure> Guarded<P> {
 
     /// What a member must know of this database before it proposes a write.
     pub(crate) fn facts(&self) -> Result<Facts> {
-        let (engines, has_rtree) = (
-            engine::announced(&self.db)?,
-            self.db.prepare(schema::RTREES)?.exists([])?,
-        );
+        let engines = engine::announced(&self.db)?;
+        let has_rtree = self.db.prepare(schema::RTREES)?.exists([])?;
         let schema = &self.state().schema;
         Ok(Facts {
             engines,

@@ -68,7 +68,8 @@ pub(crate) fn rehearse<P: Procedure>(
     // This fails for our own tables, which it already has.
     definitions.iter().for_each(|sql| _ = copy.try_script(sql));
     let known = copy.faults()?;
-    let (mut rehearsed, mut failure) = (Vec::new(), None);
+    let mut rehearsed = Vec::new();
+    let mut failure = None;
     for (number, script) in scripts {
         let (result, findings) = copy.run_without_rows(script);
         let result = result.and_then(|()| migration::check_virtual_tables(&copy.db));
@@ -234,7 +235,8 @@ fn calls<'a>(
             .iter()
             .find(|(name, arity)| instruction.text == format!("{name}({arity})"))?;
         // The first operand has a bit for each constant argument, and the second is the register of the first argument.
-        let (constants, first) = (instruction.p1 as u32, instruction.p2);
+        let constants = instruction.p1 as u32;
+        let first = instruction.p2;
         let count = u32::try_from(*arity).unwrap_or(u32::BITS - constants.leading_zeros());
         let argument = |index: u32| {
             let string = strings.get(&(first + i64::from(index)));

@@ -143,7 +143,8 @@ pub(crate) fn fingerprint(db: &Connection) -> Result<u64> {
     let mut hasher = XxHash64::with_seed(0);
     // With `sums`, this also returns a hash that does not depend on the order of the rows.
     let scan = |hasher: &mut XxHash64, sql: &str, sums: bool| {
-        let (mut statement, mut sum) = (db.prepare(sql)?, 0u64);
+        let mut statement = db.prepare(sql)?;
+        let mut sum = 0u64;
         let columns = statement.column_count();
         let mut rows = statement.raw_query();
         while let Some(row) = rows.next()? {

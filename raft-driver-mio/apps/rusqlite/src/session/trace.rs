@@ -33,7 +33,8 @@ pub(super) struct Traced {
 }
 
 fn observe(state: &mut State, event: TraceEvent, checks: Checks) -> Result<(), Error> {
-    let (traced, schema) = (&mut state.run.traced, &state.schema);
+    let traced = &mut state.run.traced;
+    let schema = &state.schema;
     match event {
         TraceEvent::Stmt(statement, sql) if statement.sql() == sql => {
             host::discard_cause();

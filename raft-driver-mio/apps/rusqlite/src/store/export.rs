@@ -30,10 +30,13 @@ pub(super) fn export<P: Procedure>(
     let wal = checkpoint(&spare, "NOOP")?;
     let size = number(pin.db(), "PRAGMA page_count")? * file.page_size;
     Ok(Box::new(move |to| {
-        let (mut pin, (sender, verdict)) = (pin, mpsc::channel());
-        let (file, interrupt) = (Arc::clone(&pin.file), pin.db().get_interrupt_handle());
+        let mut pin = pin;
+        let (sender, verdict) = mpsc::channel();
+        let file = Arc::clone(&pin.file);
+        let interrupt = pin.db().get_interrupt_handle();
         thread::scope(|scope| {
-            let (pin, thread) = (&mut pin, thread::Builder::new().name("raft-check".into()));
+            let pin = &mut pin;
+            let thread = thread::Builder::new().name("raft-check".into());
             let check = thread.spawn_scoped(scope, move || _ = sender.send(pin.verify()))?;
             let written = write(&file, size, wal.moved..wal.frames, |chunk| {
                 verdict.recv_timeout(CHUNK_DELAY).unwrap_or(Ok(()))?;

@@ -59,10 +59,8 @@ impl<P: Procedure> Monitor<P> {
         if let Some(sizes) = sizes {
             let is_crowded = !sizes.rebuild_fits(self.is_crowded);
             if is_crowded && !self.is_crowded {
-                let (path, remedy) = (
-                    self.file.path.display(),
-                    "enlarge the disk to four times the database before a migration rebuilds a large table, and update or delete rows in parts",
-                );
+                let path = self.file.path.display();
+                let remedy = "enlarge the disk to four times the database before a migration rebuilds a large table, and update or delete rows in parts";
                 tracing::warn!(event = "sqlite_rebuild_would_not_fit", %path, bytes = sizes.database, free = sizes.free, remedy);
             }
             self.is_crowded = is_crowded;
@@ -75,7 +73,8 @@ impl<P: Procedure> Monitor<P> {
 
     /// If the mark cannot be written or is lost, the comparison after the next start finds the damage again.
     fn record_damage(&mut self) {
-        let (finding, path) = (self.file.damage.finding(), self.file.path.display());
+        let finding = self.file.damage.finding();
+        let path = self.file.path.display();
         match (self.is_damaged, &finding) {
             (false, Some(reason)) => {
                 let _ = files::create(&self.mark())
@@ -109,7 +108,8 @@ impl<P: Procedure> Monitor<P> {
 
     fn start_check(&mut self) {
         let interrupt = Arc::new(OnceLock::new());
-        let (file, handle) = (Arc::clone(&self.file), Arc::clone(&interrupt));
+        let file = Arc::clone(&self.file);
+        let handle = Arc::clone(&interrupt);
         let check = move || {
             let began = Instant::now();
             let result = Guarded::<P>::open(&file.path, false).and_then(|session| {

@@ -122,7 +122,8 @@ impl<P: Procedure> Store<P> {
         let file = Arc::new(OpenFile::new(path, owner)?);
         file.count_wal(writer.db())?;
         files::sync_dir(&file.path.with_file_name(""))?;
-        let (used, upkeep) = (count_pages(writer.db())?.used, Upkeep::start(&file)?);
+        let used = count_pages(writer.db())?.used;
+        let upkeep = Upkeep::start(&file)?;
         file.owner.facts.set(writer.facts().map_err(failure)?);
         file.owner.culprits.forget();
         Ok(Store {
@@ -277,9 +278,11 @@ impl<P: Procedure> Database for Store<P> {
         let pages = self
             .commit_batch(progress)
             .map_err(|error| self.explain(error))?;
-        let (writer, file) = (self.writer.get_mut().unwrap(), &self.file);
+        let writer = self.writer.get_mut().unwrap();
+        let file = &self.file;
         self.batch.clear();
-        let (size, used) = (pages.all * file.page_size, pages.used * file.page_size);
+        let size = pages.all * file.page_size;
+        let used = pages.used * file.page_size;
         let unused = file.size.swap(size, Relaxed).saturating_sub(self.used);
         self.used = used;
         // The batch is committed, so the member must not retry it as it would for a full disk.

@@ -202,7 +202,8 @@ impl<P: Procedure> Pooled<P> {
     /// After a long query, this may block for a checkpoint, so it is no part of `drop`. Nobody awaits a cancelled query.
     pub(crate) fn end_query(self, is_cancelled: bool) {
         if self.began.elapsed() >= schedule::MAX_WAIT {
-            let (file, began) = (Arc::clone(&self.file), self.began);
+            let file = Arc::clone(&self.file);
+            let began = self.began;
             drop(self);
             let waits = !is_cancelled && file.sizes().is_ok_and(|sizes| sizes.delays_long_read());
             file.turns.end_long_read(LongRead { began, waits });

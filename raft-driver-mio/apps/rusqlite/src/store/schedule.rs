@@ -234,7 +234,8 @@ impl Schedule {
 
     /// The pause continues only after a long query, which its caller may repeat.
     pub(crate) fn started_over(&mut self) {
-        (self.obstacle, self.waited_at) = (None, 0);
+        self.obstacle = None;
+        self.waited_at = 0;
         let latest = self
             .long_read_ended
             .map_or(Duration::ZERO, |ended| ended + PAUSE);

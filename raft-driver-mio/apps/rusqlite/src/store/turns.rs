@@ -155,8 +155,10 @@ impl Turns {
     /// The next round begins at half of the limit, so that most of the WAL is moved while the writes continue.
     pub(super) fn end_round(&self, wal: u64, limit: Option<u64>, max_debt: Option<u64>) {
         self.change(|state| {
-            (state.is_writer_paused, state.follows_long_read) = (false, false);
-            (state.limit, state.max_debt) = (limit, max_debt);
+            state.is_writer_paused = false;
+            state.follows_long_read = false;
+            state.limit = limit;
+            state.max_debt = max_debt;
             state.early_at = limit.map(|limit| limit / 2).filter(|half| *half > wal);
         });
     }

@@ -151,7 +151,8 @@ impl<P: Procedure> Worker<P> {
     }
 
     fn measure(&self, round: &Round) -> io::Result<Sizes> {
-        let (file, db) = (&self.file, self.file.spare());
+        let file = &self.file;
+        let db = self.file.spare();
         // The example also opens files without `auto_vacuum`, which cannot return their free pages.
         let unused = match number(&db, "PRAGMA auto_vacuum")? {
             0 => 0,
@@ -203,7 +204,8 @@ impl<P: Procedure> Worker<P> {
         };
         let is_done = self.file.without_waiting(|db| {
             let mut is_busy = checkpoint(db, mode)?.is_busy;
-            let (_gate, began) = (self.file.gate.write(), Instant::now());
+            let _gate = self.file.gate.write();
+            let began = Instant::now();
             let mut waited = Duration::ZERO;
             // SQLite's own wait is for one lock at a time, which later readers can keep taking.
             while is_busy && waited < wait {
@@ -240,10 +242,8 @@ impl<P: Procedure> Worker<P> {
         let pages = (bytes / self.file.page_size).max(1);
         self.file.without_waiting(|db| {
             let transaction = db.unchecked_transaction().map_err(failure)?;
-            let (began, sql) = (
-                Instant::now(),
-                format!("PRAGMA incremental_vacuum({pages})"),
-            );
+            let began = Instant::now();
+            let sql = format!("PRAGMA incremental_vacuum({pages})");
             let moved = db.prepare(&sql).and_then(|mut statement| {
                 let mut pages = statement.raw_query();
                 let mut owed = debt / self.file.page_size;

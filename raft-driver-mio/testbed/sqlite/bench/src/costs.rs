@@ -11,7 +11,8 @@ use crate::median;
 const RESTARTS: usize = 7;
 
 pub fn measure(sizes: impl Iterator<Item = usize>) {
-    let (mut cluster, mut loaded) = (Cluster::new(), 0);
+    let mut cluster = Cluster::new();
+    let mut loaded = 0;
     NODES.into_iter().for_each(|id| cluster.start(id));
     for megabytes in sizes {
         let leader = cluster.healthy_leader();
@@ -61,11 +62,13 @@ fn restart(cluster: &mut Cluster) {
 /// Wipes a follower, while one client writes to the leader.
 fn heal(cluster: &mut Cluster) {
     let leader = cluster.healthy_leader();
-    let (follower, is_healed) = (leader % 3 + 1, AtomicBool::new(false));
+    let follower = leader % 3 + 1;
+    let is_healed = AtomicBool::new(false);
     cluster.kill(follower);
     fs::remove_dir_all(cluster.path(follower, "")).unwrap();
 
-    let (began, copy) = (Instant::now(), cluster.path(leader, "copy"));
+    let began = Instant::now();
+    let copy = cluster.path(leader, "copy");
     fs::copy(cluster.file(leader, "db", "sqlite").unwrap(), &copy).unwrap();
     File::open(&copy).unwrap().sync_all().unwrap();
     println!("  copy and sync of the file: {:.1?}", began.elapsed());
@@ -80,10 +83,12 @@ fn heal(cluster: &mut Cluster) {
             is_healed.store(true, Relaxed);
         });
         let is_exporting = || cluster.file(leader, "raft/snapshots", "tmp").is_some();
-        let (mut in_export, mut overall) = (Duration::ZERO, Duration::ZERO);
+        let mut in_export = Duration::ZERO;
+        let mut overall = Duration::ZERO;
         let mut waited = None;
         while !is_healed.load(Relaxed) {
-            let (was_exporting, sent) = (is_exporting(), Instant::now());
+            let was_exporting = is_exporting();
+            let sent = Instant::now();
             cluster.ask(leader, "write");
             let took = sent.elapsed();
             overall = overall.max(took);

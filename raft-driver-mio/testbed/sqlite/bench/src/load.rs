@@ -21,7 +21,8 @@ pub trait Insert: Clone + Send + Sync + 'static {
 
 async fn rate<System: Insert>(system: &System, (clients, bytes): (usize, usize)) -> f64 {
     static NEXT: AtomicI64 = AtomicI64::new(0);
-    let (began, first) = (Instant::now(), NEXT.load(Relaxed));
+    let began = Instant::now();
+    let first = NEXT.load(Relaxed);
     let is_over = Arc::new(AtomicBool::new(false));
     let client = |system: System, is_over: Arc<AtomicBool>| async move {
         while !is_over.load(Relaxed) {

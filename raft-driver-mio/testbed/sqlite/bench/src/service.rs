@@ -103,7 +103,8 @@ pub fn measure(seconds: usize) {
         .iter()
         .for_each(|member| member.migrate(&[&schema]).unwrap());
 
-    let (runtime, mut clients) = (Runtime::new().unwrap(), JoinSet::new());
+    let runtime = Runtime::new().unwrap();
+    let mut clients = JoinSet::new();
     let end = Instant::now() + Duration::from_secs(seconds as u64);
     for db in &members {
         for number in 0..REPORTERS + CLIENTS {

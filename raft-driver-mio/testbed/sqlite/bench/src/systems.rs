@@ -93,7 +93,8 @@ fn unreplicated(dir: &Path) -> System {
     let (sender, rows) = mpsc::channel::<(i64, String, oneshot::Sender<usize>)>();
     std::thread::spawn(move || {
         while let Ok(first) = rows.recv() {
-            let (batch, mut replies) = (db.transaction().unwrap(), Vec::new());
+            let batch = db.transaction().unwrap();
+            let mut replies = Vec::new();
             for (id, body, reply) in [first].into_iter().chain(rows.try_iter()) {
                 let changes = batch.prepare_cached(INSERT).unwrap().execute((id, body));
                 replies.push((reply, changes.unwrap()));

@@ -217,7 +217,8 @@ impl Draw<'_, '_> {
         let Some(node) = self.run.aim.target.take() else {
             return Ok(());
         };
-        let (crash, lane) = (self.dice.pick(&CRASHES), self.dice.pick(&LANES));
+        let crash = self.dice.pick(&CRASHES);
+        let lane = self.dice.pick(&LANES);
         let worst = Harm::worst_in(window).filter(|_| self.dice.one_in(2));
         match worst.unwrap_or_else(|| self.dice.pick(&Harm::ALL)) {
             Harm::Crash => self.hit(node, Fault::Crash(crash)),

@@ -15,7 +15,8 @@ impl Draw<'_, '_> {
 
     /// Any directory may be drawn. But most are harmless, so it is often one that has just been recovered, or that can lead alone.
     pub(super) fn wrong_directory(&mut self) -> Result<(), Failure> {
-        let (before, machines) = (self.run.cluster.kept().len(), self.run.machines());
+        let before = self.run.cluster.kept().len();
+        let machines = self.run.machines();
         let node = self.dice.pick(&machines);
         let interrupted = Recovering::Interrupted(self.dice.below(RECOVER_CALLS));
         match self.dice.below(8) {

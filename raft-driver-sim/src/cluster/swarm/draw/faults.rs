@@ -15,8 +15,11 @@ pub(super) const FAULT_KINDS: u64 = 33;
 
 impl Draw<'_, '_> {
     pub(super) fn fault(&mut self, kind: u64, node: NodeId, other: NodeId) -> Step {
-        let (dice, plan) = (&mut self.dice, &self.run.plan);
-        let (crash, lane, calls) = (dice.pick(&CRASHES), dice.pick(&LANES), dice.below(8));
+        let dice = &mut self.dice;
+        let plan = &self.run.plan;
+        let crash = dice.pick(&CRASHES);
+        let lane = dice.pick(&LANES);
+        let calls = dice.below(8);
         let work = dice.pick(&[Work::Ended, Work::MayRun]);
         let fault = match kind {
             0 => Fault::Crash(crash),

@@ -68,7 +68,8 @@ impl<'r, 'a> Draw<'r, 'a> {
     }
 
     pub(super) fn all_phases(&mut self) -> Result<(), Failure> {
-        let (heals, has_spares) = (self.run.plan.heals(), self.run.plan.spares > 0);
+        let heals = self.run.plan.heals();
+        let has_spares = self.run.plan.spares > 0;
         for _ in 0..if self.is_brief() {
             BRIEF_ROUNDS
         } else {
@@ -105,10 +106,8 @@ impl<'r, 'a> Draw<'r, 'a> {
         self.copy_directories()?;
         self.run.perform(Step::Expect(Check::Responses))?;
         self.attach_after_recovery()?;
-        let (node, other) = (
-            self.dice.pick(&self.run.machines()),
-            NodeId(self.dice.below(3)),
-        );
+        let node = self.dice.pick(&self.run.machines());
+        let other = NodeId(self.dice.below(3));
         let restoring = self.dice.pick(&[Restoring::All, Restoring::AllBut(other)]);
         self.run.perform(Step::Salvage(node, restoring))
     }
@@ -147,7 +146,8 @@ impl<'r, 'a> Draw<'r, 'a> {
 
     /// A stray matters when it is on one side of a partition and its original on the other, for longer than an election takes.
     fn change_host(&mut self, node: NodeId) -> Result<(), Failure> {
-        let (some, timeout) = (self.some_machines(), self.run.plan.timeout());
+        let some = self.some_machines();
+        let timeout = self.run.plan.timeout();
         let informed = self.dice.pick(&[0, some, u32::MAX.into()]);
         let fault = self.dice.pick(&[
             HostFault::Move(Stopping::Orderly, informed),
@@ -170,10 +170,8 @@ impl<'r, 'a> Draw<'r, 'a> {
 
     /// Among other faults, an extra node rarely gets the time to join and to leave before it returns.
     fn move_extra_node(&mut self) -> Result<(), Failure> {
-        let (node, pause) = (
-            NodeId(self.run.plan.initial_members as u64),
-            Step::Wait(self.run.plan.timeout() * 40),
-        );
+        let node = NodeId(self.run.plan.initial_members as u64);
+        let pause = Step::Wait(self.run.plan.timeout() * 40);
         let down = Step::ScaleDown(node, self.dice.pick(&CRASHES));
         let steps = [
             Step::EndFaults,
@@ -190,7 +188,8 @@ impl<'r, 'a> Draw<'r, 'a> {
 
     /// The sequences that need a cluster which has recovered from its faults.
     fn begin_fault_phase(&mut self) -> Result<(), Failure> {
-        let (plan, follows_recovery) = (&self.run.plan, self.run.phase != Phase::Faults);
+        let plan = &self.run.plan;
+        let follows_recovery = self.run.phase != Phase::Faults;
         if self.run.phase == Phase::Recovered
             && plan.scales
             && plan.real_transport
@@ -220,7 +219,8 @@ impl<'r, 'a> Draw<'r, 'a> {
         let pause = self.run.plan.timeout() * self.dice.pick(&[1, 4, 8]) / 4;
         for _ in 0..self.dice.pick(&[0, 5, 15, 50]) {
             let nodes = self.run.machines();
-            let (node, other) = (self.dice.pick(&nodes), self.dice.pick(&nodes));
+            let node = self.dice.pick(&nodes);
+            let other = self.dice.pick(&nodes);
             let kind = self.dice.below(FAULT_KINDS);
             // These requests meet the earlier faults, and are still in flight at the next one.
             if self.dice.one_in(4) {
@@ -340,7 +340,8 @@ impl<'r, 'a> Draw<'r, 'a> {
     /// Stalls a member's snapshot write while it falls behind and installs the leader's snapshot. Independent faults almost never produce
     /// this sequence.
     fn overtake_snapshot(&mut self) -> Result<(), Failure> {
-        let (node, plan) = (self.dice.pick(&self.run.operator.voters), &self.run.plan);
+        let node = self.dice.pick(&self.run.operator.voters);
+        let plan = &self.run.plan;
         let between_snapshots = plan.limits().log_after(plan.state()).div_ceil(plan.rate());
         let interval = plan.timeout() * between_snapshots as u32;
         for (fault, time) in [
@@ -405,7 +406,8 @@ impl<'r, 'a> Draw<'r, 'a> {
     }
 
     fn loss(&mut self) -> Result<(), Failure> {
-        let (dice, run) = (&mut self.dice, &mut *self.run);
+        let dice = &mut self.dice;
+        let run = &mut *self.run;
         let mut candidates = run.operator.established();
         candidates.retain(|id| run.may_lose_disk(*id));
         if candidates.is_empty() {
@@ -438,7 +440,8 @@ impl<'r, 'a> Draw<'r, 'a> {
 
     /// Starts or stops a spare machine. The next fault then hits its join, or its removal.
     fn scale(&mut self) -> Result<(), Failure> {
-        let (dice, run) = (&mut self.dice, &mut *self.run);
+        let dice = &mut self.dice;
+        let run = &mut *self.run;
         let node = NodeId(run.plan.initial_members as u64 + dice.below(run.plan.spares as u64));
         let (step, timeouts) = if run.operator.voters.contains(&node) {
             (

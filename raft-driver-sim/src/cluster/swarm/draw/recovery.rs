@@ -124,7 +124,8 @@ impl Draw<'_, '_> {
 
     /// Ends all faults. After `pause` election timeouts, injects lasting faults into a new minority.
     fn choose_minority(&mut self, pause: u32) -> Result<(), Failure> {
-        let (dice, run) = (&mut self.dice, &mut *self.run);
+        let dice = &mut self.dice;
+        let run = &mut *self.run;
         let former = run.minority.faulty.clone();
         run.perform(Step::EndFaults)?;
         run.perform(Step::Wait(run.plan.timeout() * pause))?;

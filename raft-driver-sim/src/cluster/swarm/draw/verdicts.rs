@@ -56,7 +56,8 @@ impl Draw<'_, '_> {
 
     fn quiet_fault(&mut self) -> Step {
         let nodes = self.run.operator.established();
-        let (node, other) = (self.dice.pick(&nodes), self.dice.pick(&nodes));
+        let node = self.dice.pick(&nodes);
+        let other = self.dice.pick(&nodes);
         let fault = match self.dice.below(8) {
             0 => Fault::DiskStall,
             1 => Fault::DiskFull(0),
@@ -76,7 +77,8 @@ impl Draw<'_, '_> {
     /// A hung follower may hide other faults, from itself or from the count of the voters that each one hears. Independent faults almost
     /// never produce these sequences. Returns how many faults should follow.
     fn hang_follower(&mut self) -> Result<u64, Failure> {
-        let (mut followers, timeout) = (self.run.operator.voters.clone(), self.run.plan.timeout());
+        let mut followers = self.run.operator.voters.clone();
+        let timeout = self.run.plan.timeout();
         followers.retain(|id| Some(*id) != self.run.cluster.leader());
         let hung = followers.remove(self.dice.below(followers.len() as u64) as usize);
         let on = |node, fault| Step::Fault(Target::Node(node), fault);

@@ -137,7 +137,8 @@ impl History {
         else {
             return Ok(());
         };
-        let (led, leaders) = (called.led - granted.led, age.leaders - granted.leaders);
+        let led = called.led - granted.led;
+        let leaders = age.leaders - granted.leaders;
         if exists && led > lasts + EXPIRY_DELAY_PER_LEADER * leaders + COMMIT_TIME {
             return Err(format!(
                 "a key of {lasts:?} is still there after {led:?} with a leader, and {leaders} new leaders"

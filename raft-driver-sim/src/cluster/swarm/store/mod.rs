@@ -292,7 +292,8 @@ impl<'a> Run<'a> {
     }
 
     fn inject(&mut self, fault: Fault) {
-        let (cluster, dice) = (&mut self.cluster, &mut self.dice);
+        let cluster = &mut self.cluster;
+        let dice = &mut self.dice;
         let any = NodeId(dice.below(cluster.setup.founders as u64));
         let node = cluster.leader().filter(|_| !dice.one_in(4)).unwrap_or(any);
         self.notes
@@ -378,7 +379,8 @@ impl<'a> Run<'a> {
     }
 
     fn draw(&mut self) -> Vec<Request> {
-        let (dice, locks) = (&mut self.dice, self.history.locks());
+        let dice = &mut self.dice;
+        let locks = self.history.locks();
         if !self.is_busy || dice.one_in(4) {
             let time = Duration::from_millis(dice.pick(&[50, 700, 3_000, 9_000]));
             return vec![if locks.is_empty() {
@@ -432,7 +434,8 @@ impl<'a> Run<'a> {
             self.age.now = self.cluster.now();
             self.age.leaders = self.cluster.leaders().len() as u32;
             for client in &mut self.clients {
-                let (cluster, node) = (&self.cluster, client.node);
+                let cluster = &self.cluster;
+                let node = client.node;
                 let stop = self.stops.get(&node).copied().flatten();
                 let is_orderly = stop.is_some_and(|stop| stop.must_wait(cluster, node));
                 let observed = client.observe(&mut self.history, self.age, is_orderly);

@@ -36,11 +36,9 @@ struct Supervisor {
 
 impl Supervisor {
     fn step(&mut self, cluster: &mut Cluster<'_, Store>, node: NodeId, dice: &mut Dice) {
-        let (now, local, start) = (
-            cluster.now(),
-            cluster.local_time(node),
-            cluster.counts(node).starts,
-        );
+        let now = cluster.now();
+        let local = cluster.local_time(node);
+        let start = cluster.counts(node).starts;
         let Some(member) = cluster.member(node).filter(|_| start == self.start) else {
             *self = Supervisor {
                 start,
@@ -150,7 +148,8 @@ impl Restores {
     }
 
     pub(super) fn end(&mut self) {
-        (self.running, self.next_start) = (None, None);
+        self.running = None;
+        self.next_start = None;
     }
 
     /// The member on which the program runs.
@@ -202,7 +201,8 @@ impl Restores {
         cluster: &Cluster<'_, Store>,
         servers: &mut Servers,
     ) -> Result<Option<Restore>, Failure> {
-        let (now, reply) = (cluster.now(), restore.socket.take_replies());
+        let now = cluster.now();
+        let reply = restore.socket.take_replies();
         if restore.socket.is_closed() || reply.starts_with(b"-") {
             return Ok(None);
         }

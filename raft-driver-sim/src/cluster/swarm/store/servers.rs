@@ -118,7 +118,8 @@ impl Servers {
         });
         for (&node, server) in &mut self.running {
             let member_has_run = stepped == Some(node) && !core::mem::take(&mut server.has_woken);
-            let (now, local) = (cluster.now(), cluster.local_time(node));
+            let now = cluster.now();
+            let local = cluster.local_time(node);
             let has_just_stopped = cluster.host(node).is_stopping && !server.is_closing;
             if has_just_stopped {
                 server.is_closing = true;

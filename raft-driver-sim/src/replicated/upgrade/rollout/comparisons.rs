@@ -9,10 +9,8 @@ use crate::replicated::upgrade::mistakes::{lost_initial_value, narrowed};
 
 impl<P: Default> Rollout<'_, P> {
     pub(super) fn compare_initial_states(&self) -> Result<(), String> {
-        let (old, new) = (
-            &self.references[Old as usize].content,
-            self.binaries[New as usize],
-        );
+        let old = &self.references[Old as usize].content;
+        let new = self.binaries[New as usize];
         let export = old.export().map_err(fails(Old))?;
         let lost = old
             .shape()
@@ -65,20 +63,16 @@ impl<P: Default> Rollout<'_, P> {
             .content
             .export()
             .map_err(fails(writer))?;
-        let (own, loaded) = (
-            &self.references[reader as usize].content,
-            &mut self.scratches[reader as usize].content,
-        );
+        let own = &self.references[reader as usize].content;
+        let loaded = &mut self.scratches[reader as usize].content;
         let cannot_load = |error: String| self.at.cannot_load(reader, writer, &error);
         loaded.import(&export).map_err(cannot_load)?;
         let expected = own.fingerprint().map_err(fails(reader))?;
         if loaded.fingerprint().map_err(cannot_load)? == expected {
             return Ok(None);
         }
-        let (old, shapes) = (
-            self.references[Old as usize].content.shape(),
-            own.shape().zip(loaded.shape()),
-        );
+        let old = self.references[Old as usize].content.shape();
+        let shapes = own.shape().zip(loaded.shape());
         Ok(Some(shapes.map(|(own, loaded)| {
             Difference::between([&own, &loaded], old.as_ref())
         })))
@@ -139,10 +133,8 @@ impl<P: Default> Rollout<'_, P> {
 
     pub(super) fn compare_with_reference(&mut self, node: usize) -> Result<(), String> {
         let side = self.nodes[node].side;
-        let (own, reference) = (
-            self.nodes[node].process(),
-            &self.references[side as usize].content,
-        );
+        let own = self.nodes[node].process();
+        let reference = &self.references[side as usize].content;
         let fingerprint = own.save().and_then(|()| own.fingerprint());
         let shapes = match fingerprint {
             Ok(_) if fingerprint == reference.fingerprint() => return Ok(()),

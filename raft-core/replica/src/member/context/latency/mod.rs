@@ -275,13 +275,15 @@ impl Context {
         if since.is_some() && since == self.latencies.hung_since {
             return;
         }
-        let (wait, since_or_now) = (self.sync_wait(), since.unwrap_or(self.now));
+        let wait = self.sync_wait();
+        let since_or_now = since.unwrap_or(self.now);
         let stall_timeout = self.latencies.progress_at.saturating_sub(since_or_now)
             + self.stall_timeout(since_or_now);
         if wait > self.latencies.recent_wait
             || self.since(self.latencies.recent_wait_at) > self.aftermath()
         {
-            (self.latencies.recent_wait, self.latencies.recent_wait_at) = (wait, self.now);
+            self.latencies.recent_wait = wait;
+            self.latencies.recent_wait_at = self.now;
         }
         let sync_time = self.latencies.recent_wait
             + self.latencies.slow_link

@@ -40,7 +40,8 @@ impl Samples {
 
     /// The second longest wait since `start`. A single hiccup does not raise it, but a disk that is often slow does.
     pub(super) fn usual(&self, start: Duration) -> Duration {
-        let (mut longest, mut second) = (Duration::ZERO, Duration::ZERO);
+        let mut longest = Duration::ZERO;
+        let mut second = Duration::ZERO;
         for took in self.since(start) {
             second = second.max(took.min(longest));
             longest = longest.max(took);
@@ -55,7 +56,8 @@ mod tests {
 
     #[test]
     fn the_usual_wait_ignores_one_hiccup_and_old_samples() {
-        let (mut samples, ms) = (Samples::default(), Duration::from_millis);
+        let mut samples = Samples::default();
+        let ms = Duration::from_millis;
         for (at, took, usual) in [
             (1, 2, 0),
             (2, 900, 2),

@@ -59,7 +59,8 @@ impl QuorumRtts {
     }
 
     pub(super) fn leadership_lost(&mut self) {
-        (self.lease_end, self.gap_at) = (None, None);
+        self.lease_end = None;
+        self.gap_at = None;
     }
 
     pub(super) fn lease_renewed(&mut self, cx: &Context) {

@@ -105,7 +105,8 @@ impl Compaction {
         if let State::Writing(Attempt { snapshot, .. }) = &self.state
             && !snapshot.is_placeholder()
         {
-            let (state, position) = (cx.state(), snapshot.position);
+            let state = cx.state();
+            let position = snapshot.position;
             let term = state.log().and_then(|log| log.term_at(position.index));
             ensure(
                 position.index <= state.commit() && term.is_none_or(|term| term == position.term),
@@ -186,7 +187,8 @@ impl Compaction {
     /// Notices that the state has shrunk by a quarter. A smaller snapshot is then worth writing if the snapshot and the log take more
     /// than two segments, or if a full follower may have no space for the current one.
     pub(super) fn watch_state_size(&mut self, cx: &Context, space: &Space) {
-        let (usage, size) = (space.usage(), &mut self.state_size);
+        let usage = space.usage();
+        let size = &mut self.state_size;
         let frees_files = usage.snapshot + usage.log > 2 * usage.reserve.whole();
         let has_shrunk = size.peak - size.now > size.peak / 4;
         let pays = has_shrunk && (frees_files || cx.peers().is_any_full());

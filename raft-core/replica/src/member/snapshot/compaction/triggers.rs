@@ -47,7 +47,8 @@ impl Compaction {
 
     /// The reason to take a snapshot now, if there is one.
     pub(super) fn due(&self, cx: &Context, space: &Space) -> Option<Reason> {
-        let (size, rested) = (&self.state_size, cx.since(self.ended));
+        let size = &self.state_size;
+        let rested = cx.since(self.ended);
         let may_speculate = self.may_speculate(cx);
         let frees_space = match space.level() {
             Level::Normal => false,

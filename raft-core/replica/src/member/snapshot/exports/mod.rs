@@ -241,7 +241,8 @@ impl Exports {
         let Some(writing) = self.writing.take() else {
             return;
         };
-        let (LogPosition { term, index }, bytes) = (export.position, export.length);
+        let LogPosition { term, index } = export.position;
+        let bytes = export.length;
         self.record_cost(cx, writing.duration(cx));
         info!(
             event = "snapshot_written",

@@ -82,12 +82,14 @@ impl Size {
     /// Call this while no export and no import changes the free space. `capacity` includes the log, which takes `log` bytes of it.
     pub(crate) fn observe(&mut self, cx: &Context, capacity: u64, log: u64) {
         self.estimate = self.on_capacity(capacity);
-        let (limits, reserve) = (cx.settings.limits, cx.settings.limits.reserve().whole());
+        let limits = cx.settings.limits;
+        let reserve = cx.settings.limits.reserve().whole();
         let log = log.max(limits.log.saturating_mul(LOG_FACTOR));
         let needed = self.estimate.saturating_add(reserve).saturating_add(log);
         self.shortfall = needed.saturating_sub(capacity);
         if self.shortfall > 0 && !std::mem::replace(&mut self.has_warned, true) {
-            let (node, bytes) = (cx.id.0, self.shortfall);
+            let node = cx.id.0;
+            let bytes = self.shortfall;
             let remedy = "free this much space or enlarge the disk, before another member needs a copy of the database";
             warn!(event = "export_would_not_fit", node, bytes, remedy);
         }

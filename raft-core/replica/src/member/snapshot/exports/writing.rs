@@ -96,7 +96,8 @@ impl Writing {
 
     pub(super) fn run(&mut self, cx: &mut Context) {
         if let Stage::Pinned(image, check) = std::mem::replace(&mut self.stage, Stage::running(0)) {
-            let (export, bytes) = (self.export.clone(), Arc::clone(&self.bytes));
+            let export = self.export.clone();
+            let bytes = Arc::clone(&self.bytes);
             let counted: WriteImage = Box::new(move |to| image(&mut Counted(to, &bytes)));
             cx.run(Task::Image(ImageTask::Write(
                 export,
@@ -107,7 +108,8 @@ impl Writing {
 
     /// Called once per election timeout.
     pub(super) fn tick(&mut self, cx: &Context) {
-        let (bytes, timeout) = (self.bytes(), cx.election_timeout());
+        let bytes = self.bytes();
+        let timeout = cx.election_timeout();
         match &mut self.stage {
             Stage::Running { seen, .. } | Stage::Hanging { seen } if *seen != bytes => {
                 self.stage = Stage::running(bytes)
@@ -118,7 +120,8 @@ impl Writing {
                 *silence += timeout
             }
             Stage::Running { silence, .. } => {
-                let (node, seconds) = (cx.id.0, silence.as_secs());
+                let node = cx.id.0;
+                let seconds = silence.as_secs();
                 let remedy = "find out what the export waits for, and restart the node; until then it cannot serve other members";
                 warn!(event = "export_hangs", node, bytes, seconds, remedy);
                 cx.mark(Marker::ExportHangs);

@@ -219,7 +219,9 @@ impl Voters<'_> {
     }
 
     fn verdict(&self) -> Verdict {
-        let (node, all, majority) = (self.survey.node, self.voters.len(), self.majority());
+        let node = self.survey.node;
+        let all = self.voters.len();
+        let majority = self.majority();
         let silent = self.count(|problem| problem == Some(HealthProblem::Silent));
         let excluded = self.count(|problem| problem == Some(HealthProblem::Excluded));
         let responding = all - silent - excluded;
@@ -339,7 +341,8 @@ impl Voters<'_> {
 
     /// Without heartbeats, the node that was asked does not learn what the leader holds against the other voters.
     fn misses_heartbeats(&self) -> bool {
-        let (survey, node) = (self.survey, self.survey.node);
+        let survey = self.survey;
+        let node = self.survey.node;
         let impairment = survey.member(node).and_then(|status| status.doubt);
         survey.is_cut_off(node) || impairment == Some(Impairment::Unresponsive)
     }

@@ -67,7 +67,8 @@ impl Survey<'_> {
                     .map_or(HealthProblem::Silent, |_| HealthProblem::Excluded),
             );
         };
-        let (member, leader) = (self.member(id), self.leader());
+        let member = self.member(id);
+        let leader = self.leader();
         let has_lost = self.log.is_some_and(|log| log.lost.contains(&id));
         let trouble = has_lost
             .then_some(Cause::EntriesLost)

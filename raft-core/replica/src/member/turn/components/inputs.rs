@@ -261,7 +261,8 @@ impl Components {
             }
             Finished::Comparison(result) => self.comparisons.job_finished(cx, result),
             finished => {
-                let (log, links) = (&mut self.log, &mut self.links);
+                let log = &mut self.log;
+                let links = &mut self.links;
                 if let Some(new) =
                     self.snapshots
                         .job_finished(cx, log, links, &self.space, finished)
@@ -285,7 +286,8 @@ impl Components {
 
     fn report_snapshot(&mut self, cx: &mut Stepper, new: NewSnapshot) {
         let (NewSnapshot::Placeholder(snapshot) | NewSnapshot::Downloaded(snapshot)) = &new;
-        let (position, members) = (snapshot.position, Box::new(snapshot.members.clone()));
+        let position = snapshot.position;
+        let members = Box::new(snapshot.members.clone());
         let actions = cx.step(Event::SnapshotReceived { position, members });
         if let NewSnapshot::Downloaded(snapshot) = new {
             let installs =
@@ -297,7 +299,8 @@ impl Components {
 
     /// Old entries were read from disk. A snapshot can replace unreadable ones only if they have been applied.
     fn entries_read(&mut self, cx: &Context, read: ReadResult) -> Result<(), Failure> {
-        let (request, first) = (read.request, read.request.first);
+        let request = read.request;
+        let first = read.request.first;
         let is_deleted = cx
             .state()
             .log()

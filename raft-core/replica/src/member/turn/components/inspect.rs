@@ -112,7 +112,8 @@ impl Components {
         is_settled: bool,
         is_polled: bool,
     ) -> Result<(), Violation> {
-        let (state, last) = (cx.state(), self.log.entries().last());
+        let state = cx.state();
+        let last = self.log.entries().last();
         self.log.check()?;
         self.links.check()?;
         self.send_queues.check()?;

@@ -75,7 +75,8 @@ pub(super) fn describe_versions(log: &LogStatus) -> Option<String> {
 }
 
 fn row(survey: &Survey, findings: &verdict::Survey<'_>, id: NodeId) -> Row {
-    let (status, report) = (&survey.status, survey.response(id));
+    let status = &survey.status;
+    let report = survey.response(id);
     let peer = status.peers.iter().find(|peer| peer.id == id);
     let is_local = id == status.node_id;
     let address = findings

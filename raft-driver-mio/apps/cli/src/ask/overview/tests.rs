@@ -14,8 +14,11 @@ fn cluster(local: u64, voters: u64, learners: u64) -> Survey {
         if id == 1 {
             status.role = RoleKind::Leader;
         }
-        (status.node_id, status.leader, status.term) = (NodeId(id), Some(NodeId(1)), Term(2));
-        (status.version, status.voters_reachable) = ("0.1.2".to_owned(), voters as usize);
+        status.node_id = NodeId(id);
+        status.leader = Some(NodeId(1));
+        status.term = Term(2);
+        status.version = "0.1.2".to_owned();
+        status.voters_reachable = voters as usize;
         status.log = from_value(json!({ "commit": 9 })).unwrap();
         status
     };
@@ -339,7 +342,10 @@ fn a_cluster_that_cannot_commit_is_unavailable_for_writes() {
 
 #[test]
 fn the_voters_of_a_node_without_a_log_are_its_peers() {
-    let no_log = |survey: &mut Survey| (survey.status.log, survey.goal) = (None, None);
+    let no_log = |survey: &mut Survey| {
+        survey.status.log = None;
+        survey.goal = None;
+    };
     assert_verdict(4, no_log, "healthy, tolerates 2 failures");
 }
 

@@ -88,7 +88,8 @@ impl Health {
         if self.check == Check::Cancelled {
             self.drop_keeper();
         }
-        (self.run, self.has_passed) = (Some(run), false);
+        self.run = Some(run);
+        self.has_passed = false;
         self.schedule.begin(now());
         self.publish();
     }
@@ -145,7 +146,8 @@ impl Health {
     }
 
     fn keeper(&mut self) -> io::Result<&Keeper> {
-        let (number, events) = (self.number, self.events.clone());
+        let number = self.number;
+        let events = self.events.clone();
         let report = move |notice| drop(events.send(Input::HealthKeeper(number, notice)));
         let command = ["/bin/sh", "-c", &self.command].map(Into::into);
         let keeper = match self.keeper.take() {
@@ -199,7 +201,8 @@ impl Health {
     }
 
     fn check_ended(&mut self, result: Result<(), Failure>) {
-        (self.group, *lock(&self.link)) = (None, None);
+        self.group = None;
+        *lock(&self.link) = None;
         if std::mem::replace(&mut self.check, Check::None) == Check::Awaited {
             self.record(result);
         }
@@ -210,8 +213,10 @@ impl Health {
         self.has_passed |= result.is_ok();
         self.schedule.record(result, now());
         self.publish();
-        let (node, status) = (self.handle.id().0, self.schedule.status());
-        let (failures, error) = (status.consecutive_failures, status.last_error.as_deref());
+        let node = self.handle.id().0;
+        let status = self.schedule.status();
+        let failures = status.consecutive_failures;
+        let error = status.last_error.as_deref();
         if self.has_failed() {
             let remedy = "find out why the child process fails --health-cmd. If it starts slowly, increase --health-start-period";
             error!(event = "program_unhealthy", node, failures, error, remedy);

@@ -113,7 +113,8 @@ impl Schedule {
         self.status.failures += 1;
         self.status.consecutive_failures += 1;
         if self.status.consecutive_failures >= self.options.health_retries {
-            (self.status.state, self.phase) = (HealthState::Unhealthy, Phase::Off);
+            self.status.state = HealthState::Unhealthy;
+            self.phase = Phase::Off;
         }
     }
 }

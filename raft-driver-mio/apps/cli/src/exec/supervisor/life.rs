@@ -169,7 +169,8 @@ impl Ending {
     }
 
     pub(super) fn log(&self, node: NodeId, hint: Option<&str>) {
-        let (node, term) = (node.0, self.term.0);
+        let node = node.0;
+        let term = self.term.0;
         match &self.end {
             End::Status(status) => info!(event = "program_ended", node, term, status, hint),
             End::LeaseOver => info!(event = "program_killed", node, term),

@@ -144,7 +144,8 @@ impl Supervisor {
     /// Returns the invariant that does not hold after a step, if there is one.
     pub(super) fn check(&self) -> Result<(), &'static str> {
         let ensure = |holds: bool, invariant| holds.then_some(()).ok_or(invariant);
-        let (is_idle, is_kept) = (matches!(self.life, Life::Idle), self.life.kept().is_some());
+        let is_idle = matches!(self.life, Life::Idle);
+        let is_kept = self.life.kept().is_some();
         ensure(
             is_idle || self.has_keeper == is_kept,
             "a run has a keeper, and orphans have none",
@@ -258,7 +259,8 @@ impl Supervisor {
             None => "find out why the child process exited: it must stay in the foreground",
             Some(_) => "find out why the child process was unhealthy",
         };
-        let (node, seconds) = (self.settings.node.0, delay.as_secs_f64());
+        let node = self.settings.node.0;
+        let seconds = delay.as_secs_f64();
         let hint = self.hint(ending);
         warn!(event = "program_waits", node, seconds, remedy, hint);
         self.act(Action::SetFit(false));
@@ -310,7 +312,8 @@ impl Supervisor {
             Some(exit) if !exit.is_signalled => exit.is_signalled = true,
             Some(exit) if exit.status == 0 && self.life.kept().is_some() => {
                 exit.status = killed;
-                let (signal, timeout) = (SIGKILL, 0);
+                let signal = SIGKILL;
+                let timeout = 0;
                 self.order_stop(Order::Stop { signal, timeout });
             }
             Some(_) => self.act(Action::Abort(killed)),

@@ -90,7 +90,8 @@ impl Supervisor {
             None | Some((_, Some(Cause::LeaseLost { .. }))) => return,
             Some((run, cause)) => (run, cause == Some(Cause::Unhealthy)),
         };
-        let (node, term) = (self.settings.node.0, run.term.0);
+        let node = self.settings.node.0;
+        let term = run.term.0;
         warn!(event = "lease_lost", node, term);
         // The keeper gets half of the time. The other half is left for the kernel, in case the supervisor has to kill the keeper.
         let deadline = seen.now + self.settings.grace + self.settings.time_to_kill / 2;
@@ -129,7 +130,8 @@ impl Supervisor {
 
     fn on_started(&mut self, pid: i32) {
         if let Some((run, cause)) = self.life.kept() {
-            let (node, term) = (self.settings.node.0, run.term.0);
+            let node = self.settings.node.0;
+            let term = run.term.0;
             info!(event = "program_started", node, term, pid);
             self.program.pid = u32::try_from(pid).ok();
             self.act(Action::SetProgram(self.program.clone()));

@@ -76,7 +76,8 @@ fn serve(mut stream: &TcpStream, source: &Mutex<Source>) -> io::Result<()> {
         Duration::ZERO => Err(io::Error::from(io::ErrorKind::TimedOut)),
         left => Ok(Some(left)),
     };
-    let (mut head, mut buffer) = (Vec::new(), [0; 1024]);
+    let mut head = Vec::new();
+    let mut buffer = [0; 1024];
     let response = loop {
         stream.set_read_timeout(left()?)?;
         let read = stream.read(&mut buffer)?;

@@ -47,7 +47,9 @@ impl Response {
     }
 
     pub(super) fn bytes(self) -> Vec<u8> {
-        let (status, headers, length) = (self.status, self.headers, self.body.len());
+        let status = self.status;
+        let headers = self.headers;
+        let length = self.body.len();
         let mut text = format!(
             "HTTP/1.1 {status}\r\nContent-Type: {headers}\r\nContent-Length: {length}\r\n\
              Cache-Control: no-store\r\nConnection: close\r\n\r\n"
@@ -87,12 +89,11 @@ pub(super) fn respond(method: &str, target: &str, source: &Mutex<Source>) -> Res
         },
         "/metrics" => {
             let headers = "text/plain; version=0.0.4; charset=utf-8";
-            let (node, failures) = (source.node.clone(), hooks::FAILURES.load(Ordering::Relaxed));
+            let node = source.node.clone();
+            let failures = hooks::FAILURES.load(Ordering::Relaxed);
             let mut text = node.metrics_from(source.status());
-            let (mut own, help) = (
-                MetricsWriter::new(&node),
-                "How often a hook failed or timed out.",
-            );
+            let mut own = MetricsWriter::new(&node);
+            let help = "How often a hook failed or timed out.";
             own.add("hook_failures_total", help, Some(failures));
             text += &own.finish();
             text.extend(source.store.upgrade().map(|store| store.metrics()));

@@ -27,7 +27,8 @@ const QUEUE_CAPACITY: usize = 1024;
 pub(crate) fn start(level: Level, format: Format) -> std::io::Result<Log> {
     let style = Style::of_stderr(format);
     let queue = Arc::<Queue>::default();
-    let (log, writer) = (Log(Arc::clone(&queue)), Arc::clone(&queue));
+    let log = Log(Arc::clone(&queue));
+    let writer = Arc::clone(&queue);
     thread::Builder::new()
         .name("raft-stderr".to_owned())
         .spawn(move || writer.write_all(style))?;
@@ -43,7 +44,8 @@ pub(crate) fn start(level: Level, format: Format) -> std::io::Result<Log> {
 
 /// Replaces the default hook, in which a thread would hang on a blocked standard error, so that the node neither worked nor exited.
 fn report_panic(panic: &PanicHookInfo<'_>) {
-    let (thread, backtrace) = (thread::current(), Backtrace::capture());
+    let thread = thread::current();
+    let backtrace = Backtrace::capture();
     let mut text = format!(
         "thread '{}' {panic}\n",
         thread.name().unwrap_or("<unnamed>")
@@ -106,7 +108,8 @@ impl Queue {
             let idle = |waiting: &mut Waiting| waiting.lines.is_empty();
             let woken = self.changed.wait_while(waiting, idle);
             let mut waiting = woken.unwrap_or_else(PoisonError::into_inner);
-            let (mut lines, dropped) = (take(&mut waiting.lines), take(&mut waiting.dropped));
+            let mut lines = take(&mut waiting.lines);
+            let dropped = take(&mut waiting.dropped);
             waiting.writing = true;
             drop(waiting);
             if dropped > 0 {

@@ -41,7 +41,8 @@ impl Reminder {
         );
         node.set_condition(Condition::CertificateExpired, stage == Some(Stage::Expired));
         let Some(expiry) = expiry else { return };
-        let (node, remedy) = (node.id().0, "renew the certificate in --kv-tls-cert-file");
+        let node = node.id().0;
+        let remedy = "renew the certificate in --kv-tls-cert-file";
         match self.due(expiry, now) {
             Some(Stage::Expiring) => warn!(
                 event = "certificate_expiring",

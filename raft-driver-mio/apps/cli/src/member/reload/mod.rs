@@ -80,7 +80,8 @@ impl Reloader {
     pub(super) fn start(self) -> io::Result<Task> {
         self.describe();
         crate::input::file::refuse_new_pipes();
-        let (node, started) = (self.node.clone(), Instant::now());
+        let node = self.node.clone();
+        let started = Instant::now();
         let requests = node.reload_requests();
         let reloader = Arc::new(Mutex::new(self));
         let shared = Arc::clone(&reloader);
@@ -131,7 +132,8 @@ impl Reloader {
             if stale.is_empty() {
                 return Ok(changed);
             }
-            let (stale, changed) = (stale.join("; "), list(&changed));
+            let stale = stale.join("; ");
+            let changed = list(&changed);
             Err(format!(
                 "{stale}. Everything else was reloaded, which changed {changed}"
             ))

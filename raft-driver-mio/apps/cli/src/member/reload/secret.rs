@@ -28,7 +28,8 @@ pub(in crate::member) struct Values {
 
 impl Values {
     pub(super) fn changes_since(&self, old: &Values) -> Vec<&'static str> {
-        let (access, before) = (&self.access, &old.access);
+        let access = &self.access;
+        let before = &old.access;
         let changes = [
             ("keys", self.keys != old.keys),
             ("password", access.password != before.password),

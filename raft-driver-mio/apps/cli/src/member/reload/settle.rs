@@ -84,7 +84,8 @@ mod tests {
 
     #[test]
     fn frequent_polls_do_not_shorten_the_wait() {
-        let (mut settle, files) = (Settle::default(), [file(b'a')]);
+        let mut settle = Settle::default();
+        let files = [file(b'a')];
         let first = (0..).find(|ms| settle.has_settled(Duration::from_millis(*ms), &files));
         assert_eq!(first, Some(2000));
     }

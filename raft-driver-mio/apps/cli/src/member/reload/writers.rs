@@ -131,11 +131,10 @@ mod linux {
 
         #[test]
         fn a_file_is_being_written_until_it_is_closed_or_replaced() {
-            let (dir, elsewhere) = (
-                tempfile::tempdir().expect("a directory"),
-                tempfile::tempdir().expect("a directory"),
-            );
-            let (path, other) = (dir.path().join("key"), dir.path().join("other"));
+            let dir = tempfile::tempdir().expect("a directory");
+            let elsewhere = tempfile::tempdir().expect("a directory");
+            let path = dir.path().join("key");
+            let other = dir.path().join("other");
             fs::write(&path, "whole").expect("a file");
             let mut writers = Writers::default();
             assert!(!writers.is_writing(&path));

@@ -20,7 +20,8 @@ fn keys(ids: &[u8]) -> String {
 }
 
 fn start_with(hosts: &Hosts, variables: &[(&str, String)]) -> Node {
-    let (address, password) = (hosts.address(1), hosts.path("password"));
+    let address = hosts.address(1);
+    let password = hosts.path("password");
     let mut command = hosts.member(
         "node",
         1,
@@ -98,7 +99,8 @@ fn a_password_that_all_users_can_read_is_refused_at_the_start_and_at_a_reload() 
     let set_mode = |name, mode| {
         fs::set_permissions(hosts.path(name), Permissions::from_mode(mode)).expect("a mode")
     };
-    let (address, password) = (hosts.address(1), hosts.path("password"));
+    let address = hosts.address(1);
+    let password = hosts.path("password");
     let options = ["--kv", &address, "--kv-password-file", &password];
     hosts.write_secret("password", "first");
     for (folder, file, is_insecure, is_accepted) in [
@@ -142,7 +144,8 @@ fn a_password_that_all_users_can_read_is_refused_at_the_start_and_at_a_reload() 
 fn a_path_is_expanded_only_once_at_a_reload() {
     let hosts = Hosts::new(1);
     hosts.write_secret("pass$word", "first");
-    let (address, password) = (hosts.address(1), hosts.path("pass$$word"));
+    let address = hosts.address(1);
+    let password = hosts.path("pass$$word");
     let node = hosts.start(1, &["--kv", &address, "--kv-password-file", &password]);
     crate::common::wait_until("it reloads", || {
         !reload(&hosts).1.contains("still starting") && accepts(&hosts, "first")
@@ -280,7 +283,8 @@ fn a_credential_follows_its_original_or_fails_the_reload() {
 #[test]
 fn commands_wait_until_the_node_uses_a_new_password() {
     let (hosts, _node) = start_node(&[1]);
-    let (file, backup) = (hosts.path("password"), hosts.path("backup"));
+    let file = hosts.path("password");
+    let backup = hosts.path("backup");
     let store = ["--kv", &hosts.address(1), "--kv-password-file", &file];
     for (password, command) in [
         ("second", &["kv", "del", "a"][..]),
@@ -301,7 +305,8 @@ fn a_hook_gets_the_password_file_that_the_node_follows() {
         fs::create_dir(hosts.path(directory)).expect("a directory");
         hosts.write_secret(&format!("{directory}/password"), "first\n");
     }
-    let (hook, seen) = (hosts.path("hook"), hosts.path("seen"));
+    let hook = hosts.path("hook");
+    let seen = hosts.path("seen");
     let script = format!("#!/bin/sh\necho \"$RAFT_KV_PASSWORD_FILE\" >> {seen}\n");
     fs::write(&hook, script).expect("a file");
     fs::set_permissions(&hook, Permissions::from_mode(0o700)).expect("a mode");

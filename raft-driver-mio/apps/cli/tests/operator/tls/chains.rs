@@ -253,7 +253,8 @@ fn comments_in_a_key_file_are_skipped() {
 fn a_certificate_is_loaded_only_between_its_dates() {
     const HOUR: Duration = Duration::from_hours(1);
     let (hosts, node) = super::start();
-    let (own, now) = (read(&hosts, "own.crt"), SystemTime::now());
+    let own = read(&hosts, "own.crt");
+    let now = SystemTime::now();
     let append = |name, times| {
         let chain = own.clone() + &issue_between(&hosts, name, times);
         fs::write(hosts.path("own.crt"), chain).expect("a file");

@@ -43,7 +43,8 @@ impl Certificate {
         reject_other_formats(chain)?;
         let chain = read_certificates(chain)?;
         let key = read_key(key).ok_or("no private key found: expected PEM without a passphrase; `openssl pkey` or `openssl pkcs12` converts other formats")?;
-        let (provider, problem) = (rustls::crypto::ring::default_provider(), key_problem(&key));
+        let provider = rustls::crypto::ring::default_provider();
+        let problem = key_problem(&key);
         let server = ServerConfig::builder_with_provider(provider.into())
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain.clone(), key))

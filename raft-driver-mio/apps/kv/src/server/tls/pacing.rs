@@ -56,7 +56,8 @@ mod tests {
 
     #[test]
     fn each_iteration_runs_one_slow_handshake_and_none_is_lost() {
-        let (mut pacing, mut order) = (Pacing::default(), Vec::new());
+        let mut pacing = Pacing::default();
+        let mut order = Vec::new();
         let mut ready: Vec<_> = (0..100).collect();
         while !ready.is_empty() {
             let before = order.len();

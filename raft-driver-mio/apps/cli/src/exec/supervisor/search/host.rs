@@ -125,7 +125,8 @@ impl Host {
     }
 
     pub(super) fn start_keeper(&mut self) {
-        (self.keeper, self.is_connected) = (Keeper::Working, true);
+        self.keeper = Keeper::Working;
+        self.is_connected = true;
     }
 
     pub(super) fn order_start(&mut self) {
@@ -229,7 +230,8 @@ impl Host {
             End::Status(self.status.unwrap_or(KILLED))
         };
         if self.is_program_dead() {
-            (self.job, self.status) = (Job::None, None);
+            self.job = Job::None;
+            self.status = None;
             self.notify(Notice::Ended(end));
         } else if left == Some(0) {
             let left = None;
@@ -244,7 +246,9 @@ impl Host {
                 self.notify(Notice::Ended(End::LeaseOver));
             }
             (Command::Start, Job::None) => {
-                (self.job, self.main, self.worker) = (Job::Running, Process::Alive, Process::Alive);
+                self.job = Job::Running;
+                self.main = Process::Alive;
+                self.worker = Process::Alive;
                 self.has_worker_left_group = false;
                 self.notify(Notice::Started { pid: 2 });
             }
@@ -253,7 +257,8 @@ impl Host {
                 self.end_lease();
             }
             (Command::Stop { timeout }, Job::Running) => {
-                let (left, lease_over) = (timeout, false);
+                let left = timeout;
+                let lease_over = false;
                 self.job = Job::Stopping { left, lease_over };
             }
             (Command::Stop { timeout }, Job::Stopping { left, lease_over }) => {
@@ -290,7 +295,8 @@ impl Host {
 
     /// Nobody reads the notices any more.
     pub(super) fn lose_supervisor(&mut self) {
-        (self.has_lost_supervisor, self.is_connected) = (true, false);
+        self.has_lost_supervisor = true;
+        self.is_connected = false;
         self.notices.clear();
     }
 
@@ -302,7 +308,10 @@ impl Host {
             self.worker.kill();
         }
         self.orders.clear();
-        (self.keeper, self.job, self.unread, self.status) = (Keeper::Dead, Job::None, 0, None);
+        self.keeper = Keeper::Dead;
+        self.job = Job::None;
+        self.unread = 0;
+        self.status = None;
     }
 
     /// The driver ignores any further notice of this keeper.

@@ -45,7 +45,8 @@ fn search(faults: usize) {
         let mut graph = Graph::default();
         graph.explore(World::new(once, grace), faults);
         limits().for_each(|(bit, limit)| graph.check(bit, limit.situation, (limit.seconds)(grace)));
-        let (states, moves) = (graph.states.len(), graph.moves);
+        let states = graph.states.len();
+        let moves = graph.moves;
         let options = format!("once: {once}, grace: {grace}");
         println!("{options}, {states} states, {moves} moves");
         let failures = Vec::from_iter(graph.failures.into_values());
@@ -180,7 +181,8 @@ impl Graph {
         let path = self.path_to(index);
         let mut text = format!("for more than {seconds} s, {situation}{path}\n  and from then on");
         while let Some((_, Some(edge))) = longest[index].take() {
-            (text, index) = (format!("{text}\n    {}", edge.name), edge.to);
+            text = format!("{text}\n    {}", edge.name);
+            index = edge.to;
         }
         self.failures.insert(situation, text);
     }

@@ -45,7 +45,10 @@ pub(super) const WORK: &[Move] = &[
         world.depose();
     }),
     on("the node finds no successor", |world| world.node.transfer == Transfer::Requested && !world.is_frozen, |world| {
-        world.node.change(|node| (node.transfer, node.handing_over) = (Transfer::Finished, false));
+        world.node.change(|node| {
+node.transfer = Transfer::Finished;
+node.handing_over = false;
+});
     }),
     on("the node has read the mark of a restore", |world| world.node.is_reading && world.node_runs(), |world| world.node.change(|node| node.is_reading = false)),
     on("a majority stays", |world| world.node.voters == Voters::Leave && world.node_runs(), |world| world.node.change(|node| node.voters = Voters::Stay)),
@@ -101,7 +104,8 @@ pub(super) const FAULTS: &[Move] = &[
     on("the keeper dies", |world| world.host.keeper != Keeper::Dead, |world| world.host.kill_keeper()),
     on("the keeper dies, and no other can be started", |world| world.host.keeper != Keeper::Dead, |world| {
         world.host.kill_keeper();
-        (world.cannot_spawn, world.may_fail) = (true, true);
+        world.cannot_spawn = true;
+world.may_fail = true;
     }),
     on("the keeper dies beside an unkillable health check", |world| world.host.keeper != Keeper::Dead, |world| {
         world.host.kill_keeper();

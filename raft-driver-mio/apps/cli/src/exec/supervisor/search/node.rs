@@ -100,13 +100,20 @@ impl Node {
 
     pub(super) fn elect(&mut self, has_lease: bool) {
         self.change(|node| {
-            (node.role, node.has_lease, node.is_reading) = (Role::Elected, has_lease, true)
+            node.role = Role::Elected;
+            node.has_lease = has_lease;
+            node.is_reading = true;
         });
     }
 
     pub(super) fn depose(&mut self) {
-        self.change(|node| (node.role, node.voters) = (Role::Follower, Voters::Stay));
-        (self.has_lease, self.handing_over, self.is_reading) = (false, false, false);
+        self.change(|node| {
+            node.role = Role::Follower;
+            node.voters = Voters::Stay;
+        });
+        self.has_lease = false;
+        self.handing_over = false;
+        self.is_reading = false;
     }
 
     /// Executes the actions that concern only the node.

@@ -113,7 +113,8 @@ impl World {
     }
 
     pub(super) fn step(&mut self, event: Event) {
-        let (node, now) = (self.node, self.now);
+        let node = self.node;
+        let now = self.now;
         let seen = Observation {
             now,
             lease: node.has_lease.then_some((self.term, now + SECOND)),
@@ -153,7 +154,8 @@ impl World {
 
     /// The invariants about what the supervisor may do.
     fn judge(&mut self, action: &Action) {
-        let (node, is_empty) = (self.node, self.host.is_empty());
+        let node = self.node;
+        let is_empty = self.host.is_empty();
         let (holds, invariant) = match *action {
             Action::Start { term, until } => {
                 let is_leased = node.may_act() && term == self.term && until <= self.now + SECOND;
@@ -230,8 +232,9 @@ impl World {
             Action::Start { term, .. } => {
                 self.run_term = *term;
                 self.host.order_start();
-                (self.node.blocks_restore, self.is_checked, self.is_unhealthy) =
-                    (true, true, false);
+                self.node.blocks_restore = true;
+                self.is_checked = true;
+                self.is_unhealthy = false;
                 self.is_used_up = self.supervisor.settings.once;
             }
             Action::Order(order) => self.host.order(order),
@@ -279,7 +282,8 @@ impl World {
     }
 
     pub(super) fn kill_supervisor(&mut self) {
-        (self.is_frozen, self.is_killed) = (true, true);
+        self.is_frozen = true;
+        self.is_killed = true;
         self.host.lose_supervisor();
     }
 
@@ -290,7 +294,8 @@ impl World {
 
     /// A lease can expire between any two moves, although the clock stands still. So a deadline at its end passes with it.
     pub(super) fn expire_lease(&mut self) {
-        (self.node.has_lease, self.host.has_lapsed) = (false, true);
+        self.node.has_lease = false;
+        self.host.has_lapsed = true;
         if self.deadline == Some(self.now + SECOND) {
             self.deadline = Some(self.now);
         }
@@ -299,7 +304,8 @@ impl World {
     pub(super) fn tick(&mut self) {
         self.now = self.now + SECOND;
         if self.is_frozen {
-            (self.node.has_lease, self.host.has_lapsed) = (false, true);
+            self.node.has_lease = false;
+            self.host.has_lapsed = true;
         }
         self.patience = self.patience.map(|left| left.saturating_sub(1));
         self.node.tick();

@@ -108,7 +108,9 @@ fn follows_the_model(steps: Vec<Step>) {
         keys: None,
         access: Access::default(),
     };
-    let (mut model, mut writers, mut now) = (Model::default(), Writers::default(), Duration::ZERO);
+    let mut model = Model::default();
+    let mut writers = Writers::default();
+    let mut now = Duration::ZERO;
     let mut seen = (String::new(), false);
     writers.is_writing(&editor.path);
     for (number, step) in steps.into_iter().enumerate() {
@@ -133,7 +135,10 @@ fn follows_the_model(steps: Vec<Step>) {
             Edit::Reload | Edit::Close => {
                 file.0 = fs::read_to_string(&editor.path).unwrap_or_default()
             }
-            Edit::Delete => (model.in_file, file.0) = (None, String::new()),
+            Edit::Delete => {
+                model.in_file = None;
+                file.0 = String::new();
+            }
             _ => model.in_file = step.password.map(str::to_owned),
         }
         // A child that another test has just forked may hold the descriptor for a moment.
@@ -157,7 +162,8 @@ fn follows_the_model(steps: Vec<Step>) {
             let expected = (model.polls_since_change == SETTLED).then_some(is_valid);
             assert_eq!(read.as_ref().map(Result::is_ok), expected, "step {number}");
             if let Some(Ok(new)) = read {
-                (values, model.in_use) = (new, model.in_file.clone());
+                values = new;
+                model.in_use = model.in_file.clone();
             }
             model.polls_since_change += 1;
         }
