@@ -1,4 +1,5 @@
-//! The key/value example's loop and storage, in a cluster whose requests and faults the input chooses.
+//! The key/value example's loop and storage, in a cluster whose requests and faults the input
+//! chooses.
 #![no_main]
 
 use raft_driver_sim::fuzz_driver;

@@ -1,9 +1,10 @@
 //! A simulated cluster whose faults come from the input instead of a random generator.
 //!
-//! The input loses, delays and repeats messages, crashes and stops nodes between any two actions, transfers leadership,
-//! and changes clocks and disks. If the nodes replicate a log, it also proposes commands, takes snapshots and changes the
-//! members. The simulator's checker looks at every step. The input can end all faults; then a leader must be elected, and
-//! every member must apply a new command.
+//! The input loses, delays and repeats messages, crashes and stops nodes between any two actions,
+//! transfers leadership, and changes clocks and disks. If the nodes replicate a log, it also
+//! proposes commands, takes snapshots and changes the members. The simulator's checker looks at
+//! every step. The input can end all faults; then a leader must be elected, and every member must
+//! apply a new command.
 
 use core::time::Duration;
 
@@ -24,8 +25,8 @@ use crate::picture::Scene;
 const T: Duration = Duration::from_millis(500);
 /// The unit of the input's times.
 const UNIT: Duration = Duration::from_millis(10);
-/// How many T a cluster may take to recover after the last fault. Elections often fail in a row, because the input
-/// chooses the seed of the timers.
+/// How many T a cluster may take to recover after the last fault. Elections often fail in a row,
+/// because the input chooses the seed of the timers.
 const PATIENCE: u32 = 100;
 /// Further operations of an input are ignored.
 const MAX_OPERATIONS: usize = 200;
@@ -53,7 +54,8 @@ struct Log {
 #[derive(Clone, Copy, Debug, Arbitrary)]
 enum Operation {
     Wait(u8),
-    /// Changes what happens to messages from one node to another. Without `to`: from and to all nodes.
+    /// Changes what happens to messages from one node to another. Without `to`: from and to all
+    /// nodes.
     Link {
         from: u8,
         to: Option<u8>,

@@ -1,7 +1,8 @@
 //! Datagrams between two nodes. The input loses, replays, changes, truncates and forges frames.
 //!
-//! A node must accept only frames that the other one encrypted and authenticated, and none that is older than the receiver's previous
-//! challenge. Without a key, the input also forges frames with a correct checksum, to reach the code after the checksum test.
+//! A node must accept only frames that the other one encrypted and authenticated, and none that is
+//! older than the receiver's previous challenge. Without a key, the input also forges frames with a
+//! correct checksum, to reach the code after the checksum test.
 
 use core::time::Duration;
 
@@ -54,7 +55,8 @@ enum Operation<'a> {
         end: bool,
         bytes: &'a [u8],
     },
-    /// A frame with these bytes between a correct header and a correct checksum, if there is no key.
+    /// A frame with these bytes between a correct header and a correct checksum, if there is no
+    /// key.
     Forged {
         end: bool,
         inner: &'a [u8],
@@ -341,7 +343,8 @@ impl Link {
     }
 }
 
-/// The sender's address may be forged, so a response that is longer than its request would allow amplification attacks.
+/// The sender's address may be forged, so a response that is longer than its request would allow
+/// amplification attacks.
 fn check_response(response: &[u8], request: &[u8]) {
     assert!(
         response.len() <= request.len(),

@@ -1,4 +1,5 @@
-//! The streaming reader of a state in the tree form, against the derived decoder with which 0.1.5 reads it.
+//! The streaming reader of a state in the tree form, against the derived decoder with which 0.1.5
+//! reads it.
 
 use std::fmt;
 

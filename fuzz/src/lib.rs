@@ -1,7 +1,8 @@
-//! The fuzz targets. `fuzz_targets/` has their programs for libFuzzer. `tests/` runs the committed inputs on stable
-//! Rust.
+//! The fuzz targets. `fuzz_targets/` has their programs for libFuzzer. `tests/` runs the committed
+//! inputs on stable Rust.
 //!
-//! Each target is a function of bytes, or a type that is made from bytes and checks itself. It panics if a check fails.
+//! Each target is a function of bytes, or a type that is made from bytes and checks itself. It
+//! panics if a check fails.
 //!
 //! | target | input | checks |
 //! |---|---|---|

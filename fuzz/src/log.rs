@@ -1,5 +1,5 @@
-//! The on-disk log. Arbitrary files must be either read or rejected, whatever was written must be read back, and corruption must never
-//! change the log undetected.
+//! The on-disk log. Arbitrary files must be either read or rejected, whatever was written must be
+//! read back, and corruption must never change the log undetected.
 
 use arbitrary::Arbitrary;
 use raft_core::engine::MemoryLog;

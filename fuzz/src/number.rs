@@ -34,7 +34,8 @@ impl<'a, T: Arbitrary<'a>> Arbitrary<'a> for Rare<T> {
     }
 }
 
-/// A number near one that the node knows, so that the message passes the first checks, or any number.
+/// A number near one that the node knows, so that the message passes the first checks, or any
+/// number.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Number {
     Near(i8),

@@ -1,7 +1,8 @@
-//! The records and packets of `Node`: any bytes for its decoders, and a cluster whose packets and records are damaged on the way.
+//! The records and packets of `Node`: any bytes for its decoders, and a cluster whose packets and
+//! records are damaged on the way.
 //!
-//! A peer or a disk that lies can break Raft's guarantees. It must not cause a panic, make a ticket come back twice, or make a node store
-//! records that it later refuses.
+//! A peer or a disk that lies can break Raft's guarantees. It must not cause a panic, make a ticket
+//! come back twice, or make a node store records that it later refuses.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The state file. Arbitrary bytes must be either read or rejected, and reading must never change them.
+//! The state file. Arbitrary bytes must be either read or rejected, and reading must never change
+//! them.
 //!
 //! Few random bytes end with a correct checksum, so most inputs only choose the bytes before it.
 

@@ -1,4 +1,5 @@
-//! The framing of TCP connections. Two endpoints exchange numbered packets over streams that the input divides, corrupts and resets.
+//! The framing of TCP connections. Two endpoints exchange numbered packets over streams that the
+//! input divides, corrupts and resets.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -69,7 +70,8 @@ struct Node {
     endpoint: Endpoint,
     sockets: Sockets,
     peer: NodeId,
-    /// The numbers of the latest heartbeat that it has sent, and of the latest that it has received.
+    /// The numbers of the latest heartbeat that it has sent, and of the latest that it has
+    /// received.
     sent: u64,
     received: u64,
 }
@@ -181,7 +183,8 @@ impl Run {
                         own.deliver(now, id, most.into(), other);
                     }
                 }
-                // A stream that is corrupted in the middle may look alive, so it is reset afterwards.
+                // A stream that is corrupted in the middle may look alive, so it is reset
+                // afterwards.
                 Step::Inject(number, bytes) => {
                     if let Some(id) = own.pick(number) {
                         own.receive(now, id, &bytes);

@@ -1,4 +1,5 @@
-//! Runs all fuzz targets on stable Rust, without libFuzzer: the committed inputs, and inputs made from them.
+//! Runs all fuzz targets on stable Rust, without libFuzzer: the committed inputs, and inputs made
+//! from them.
 //!
 //! Add an input that fails to `seeds/` of its target.
 

@@ -1,6 +1,7 @@
 //! Elections with nothing but `step`: `cargo run -p raft-core --example election`.
 //!
-//! Three nodes share one queue of actions, and the clock jumps to the next timer. Each leader crashes as soon as it is elected.
+//! Three nodes share one queue of actions, and the clock jumps to the next timer. Each leader
+//! crashes as soon as it is elected.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::{error::Error, time::Duration};

@@ -1,16 +1,20 @@
 //! A complete driver for leader election: the bare `step`, a mio socket, and a state file.
 //!
-//! Run `cargo run --example udp -- 1` in one terminal, and the same with 2 and 3 in two others. Kill the leader, and the others elect a
-//! new one. Start it again, and it follows. Node N listens on port 7440 + N of 127.0.0.1, and keeps its state in the directory `udp-PORT`.
-//! To use other ports, pass another base than 7440 as a second argument.
+//! Run `cargo run --example udp -- 1` in one terminal, and the same with 2 and 3 in two others.
+//! Kill the leader, and the others elect a new one. Start it again, and it follows. Node N listens
+//! on port 7440 + N of 127.0.0.1, and keeps its state in the directory `udp-PORT`. To use other
+//! ports, pass another base than 7440 as a second argument.
 //!
 //! A real driver adds:
 //!
-//! - **Authentication.** This one trusts the source address of a datagram, so anyone who can forge it can vote, and even random
-//!   bytes from a peer's port may pass for a message. Keep it on loopback.
-//! - **An explicit first start.** This one takes a missing directory for a first start. But a node that has lost its directory has
-//!   forgotten its vote, and could vote twice in a term. So delete the directories only all together, while all nodes are stopped.
-//! - **A `Lease`**, if the leader does any work, because a partitioned leader learns late that it was replaced.
+//! - **Authentication.** This one trusts the source address of a datagram, so anyone who can forge
+//!   it can vote, and even random bytes from a peer's port may pass for a message. Keep it on
+//!   loopback.
+//! - **An explicit first start.** This one takes a missing directory for a first start. But a node
+//!   that has lost its directory has forgotten its vote, and could vote twice in a term. So delete
+//!   the directories only all together, while all nodes are stopped.
+//! - **A `Lease`**, if the leader does any work, because a partitioned leader learns late that it
+//!   was replaced.
 //! - **A log**, to replicate commands. `threads.rs` shows one.
 #![allow(
     clippy::disallowed_methods,
@@ -67,7 +71,8 @@ fn run() -> Result<(), Box<dyn Error>> {
     let mut timers = Deadlines::new();
     let mut datagram = [0; 65_536];
     loop {
-        // Execute the actions in order. If a write fails, the process exits before it can send a vote that is not on disk.
+        // Execute the actions in order. If a write fails, the process exits before it can send a
+        // vote that is not on disk.
         for action in actions {
             match action {
                 Action::Persist(state) => save(&dir, &state)?,
@@ -92,7 +97,8 @@ fn run() -> Result<(), Box<dyn Error>> {
             }
         }
 
-        // Wait for the next event. Timers come first, so that a flood of datagrams cannot stop the heartbeats.
+        // Wait for the next event. Timers come first, so that a flood of datagrams cannot stop the
+        // heartbeats.
         let event = loop {
             let now = Instant::now();
             if let Some(event) = timers.expire(now) {
@@ -131,7 +137,8 @@ fn arguments() -> Option<(NodeId, u16)> {
     base.checked_add(NODES).map(|_| (NodeId(id.into()), base))
 }
 
-/// Reads the stored state, or creates the directory. If the directory exists, a missing or damaged file is an error.
+/// Reads the stored state, or creates the directory. If the directory exists, a missing or damaged
+/// file is an error.
 fn load(dir: &Path) -> Result<HardState, Box<dyn Error>> {
     let state = match fs::create_dir(dir) {
         Ok(()) => HardState::first_boot(),
@@ -150,7 +157,8 @@ fn load(dir: &Path) -> Result<HardState, Box<dyn Error>> {
             }
         }
     };
-    // A restart needs these syncs too, because a killed process may have left its last writes only in the page cache.
+    // A restart needs these syncs too, because a killed process may have left its last writes only
+    // in the page cache.
     save(dir, &state)?;
     sync_directory(Path::new("."))?;
     Ok(state)
@@ -174,7 +182,8 @@ fn checksum(bytes: &[u8]) -> [u8; 4] {
 /// A new or renamed entry survives a power cut only after its directory is synced.
 fn sync_directory(dir: &Path) -> io::Result<()> {
     let mut options = File::options();
-    // Windows opens a directory only with FILE_FLAG_BACKUP_SEMANTICS, and syncs it only with write access.
+    // Windows opens a directory only with FILE_FLAG_BACKUP_SEMANTICS, and syncs it only with write
+    // access.
     #[cfg(windows)]
     std::os::windows::fs::OpenOptionsExt::custom_flags(options.write(true), 0x0200_0000);
     options.read(true).open(dir)?.sync_all()

@@ -1,4 +1,5 @@
-//! `cargo test -p raft-net` passes without running the crate's unit tests, so this says where they are.
+//! `cargo test -p raft-net` passes without running the crate's unit tests, so this says where they
+//! are.
 
 fn main() {
     eprintln!(

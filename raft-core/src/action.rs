@@ -1,7 +1,8 @@
 //! The output of the state machine: actions for the driver to execute.
 //!
-//! The order of the actions in a step is part of the contract. For example, a vote is persisted before the response that grants it is sent,
-//! so a crash between the two cannot lead to a second vote in the same term.
+//! The order of the actions in a step is part of the contract. For example, a vote is persisted
+//! before the response that grants it is sent, so a crash between the two cannot lead to a second
+//! vote in the same term.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -18,12 +19,14 @@ use crate::report::{DropReason, LostReason, Report};
 use crate::shrink::Shrink;
 use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 
-/// An instruction for the driver. The enum is deliberately exhaustive, so that a driver that overlooks a group of actions fails to compile.
+/// An instruction for the driver. The enum is deliberately exhaustive, so that a driver that
+/// overlooks a group of actions fails to compile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Action {
-    /// Replace the stored state with this one, and make it durable before you execute any later action. If the write fails, drop the node
-    /// and restore it from disk. A driver that overlaps its log writes must observe the exception in [`Action::rests_on_log`].
+    /// Replace the stored state with this one, and make it durable before you execute any later
+    /// action. If the write fails, drop the node and restore it from disk. A driver that overlaps
+    /// its log writes must observe the exception in [`Action::rests_on_log`].
     Persist(HardState),
     /// Send a message. The network may lose, duplicate, reorder and delay it.
     Send {
@@ -36,18 +39,20 @@ pub enum Action {
     Timer(TimerAction),
     /// This node's leadership or lease changed.
     Leadership(Leadership),
-    /// Write to the log, or apply committed entries. A node without a [`Log`](crate::log::Log) never returns this action.
+    /// Write to the log, or apply committed entries. A node without a [`Log`](crate::log::Log)
+    /// never returns this action.
     Log(LogAction),
     /// An event to log or count. The driver may ignore it.
     Report(Report),
 }
 
 impl Action {
-    /// Whether the action depends on the log. Such an action may have to wait for a log write to become durable, while other actions can
-    /// overtake it.
+    /// Whether the action depends on the log. Such an action may have to wait for a log write to
+    /// become durable, while other actions can overtake it.
     ///
-    /// There is one exception. A [`Persist`](Action::Persist) of this node's vote for itself in a new term must not overtake a
-    /// [`Commit`](LogAction::Commit) of a term that this node has led, and all later actions wait with it.
+    /// There is one exception. A [`Persist`](Action::Persist) of this node's vote for itself in a
+    /// new term must not overtake a [`Commit`](LogAction::Commit) of a term that this node has led,
+    /// and all later actions wait with it.
     #[inline]
     pub const fn rests_on_log(&self) -> bool {
         matches!(
@@ -65,10 +70,11 @@ impl Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum LogAction {
-    /// Delete all entries after the index `after`, then append new ones. Make them durable before you execute any later action. If the
-    /// write fails, drop the node and restore it from disk.
+    /// Delete all entries after the index `after`, then append new ones. Make them durable before
+    /// you execute any later action. If the write fails, drop the node and restore it from disk.
     Append(Append),
-    /// All entries up to and including `through` are committed. Apply those that the state machine has not already received in a snapshot.
+    /// All entries up to and including `through` are committed. Apply those that the state machine
+    /// has not already received in a snapshot.
     Commit {
         /// The last committed entry.
         through: LogPosition,
@@ -76,29 +82,34 @@ pub enum LogAction {
     /// Obtain a snapshot that includes the entry `at_least` from another node, then step
     /// [`Event::SnapshotReceived`](crate::Event::SnapshotReceived).
     ///
-    /// The core repeats this action until it has the snapshot, so do not restart a transfer that is in progress. Discard a snapshot that is
-    /// older than the node's own state: if it replaced a newer one, a restart would lose entries.
+    /// The core repeats this action until it has the snapshot, so do not restart a transfer that is
+    /// in progress. Discard a snapshot that is older than the node's own state: if it replaced a
+    /// newer one, a restart would lose entries.
     FetchSnapshot {
         /// The leader, which has the snapshot.
         from: NodeId,
-        /// The last entry that the leader has compacted. Index 0 means that it has compacted nothing and may have no snapshot yet. It must
-        /// then take one, or send the empty state and the initial members with the position [`LogPosition::default`].
+        /// The last entry that the leader has compacted. Index 0 means that it has compacted
+        /// nothing and may have no snapshot yet. It must then take one, or send the empty state and
+        /// the initial members with the position [`LogPosition::default`].
         at_least: LogPosition,
     },
-    /// Replace the whole log and the state machine with the received snapshot that has this position. The log continues after the snapshot.
-    /// Make the change durable before you execute any later action.
+    /// Replace the whole log and the state machine with the received snapshot that has this
+    /// position. The log continues after the snapshot. Make the change durable before you execute
+    /// any later action.
     InstallSnapshot {
         /// The last entry in the snapshot.
         position: LogPosition,
     },
 }
 
-/// Entries to write to the log. Their content arrived with the event that caused this step. The core itself creates two kinds of entries,
-/// which have no content: membership changes, and the no-op entry that starts a leader's term.
+/// Entries to write to the log. Their content arrived with the event that caused this step. The
+/// core itself creates two kinds of entries, which have no content: membership changes, and the
+/// no-op entry that starts a leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Append {
-    /// The index of the entry that precedes the new ones. All existing entries after it are deleted.
+    /// The index of the entry that precedes the new ones. All existing entries after it are
+    /// deleted.
     pub after: LogIndex,
     /// The new entries. Store their term.
     pub entries: Entries,
@@ -110,12 +121,13 @@ pub struct Append {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum TimerAction {
-    /// Set a timer, replacing its previous deadline. Measure the duration from a clock reading taken after this step's event was received,
-    /// so that the timer cannot fire early.
+    /// Set a timer, replacing its previous deadline. Measure the duration from a clock reading
+    /// taken after this step's event was received, so that the timer cannot fire early.
     Set {
         /// The timer.
         timer: Timer,
-        /// Identifies this deadline. Pass it back in [`Event::TimerFired`](crate::Event::TimerFired).
+        /// Identifies this deadline. Pass it back in
+        /// [`Event::TimerFired`](crate::Event::TimerFired).
         number: u64,
         /// How long the timer runs.
         after: Duration,
@@ -124,13 +136,16 @@ pub enum TimerAction {
     Cancel(Timer),
 }
 
-/// A change in this node's leadership. Pass each one to a [`Lease`](crate::Lease), which computes when the lease expires.
+/// A change in this node's leadership. Pass each one to a [`Lease`](crate::Lease), which computes
+/// when the lease expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Leadership {
-    /// This node won an election. It is the leader, but it has no lease until a majority acknowledges a round of heartbeats.
+    /// This node won an election. It is the leader, but it has no lease until a majority
+    /// acknowledges a round of heartbeats.
     Gained {
-        /// The term. It is greater than the term of every earlier leader, so it can serve as a fencing token.
+        /// The term. It is greater than the term of every earlier leader, so it can serve as a
+        /// fencing token.
         term: Term,
         /// Whether the previous leader transferred leadership after all of its work had stopped.
         predecessor_stopped: bool,
@@ -142,21 +157,23 @@ pub enum Leadership {
         /// The round.
         round: Round,
     },
-    /// A majority has acknowledged `round`. The lease now lasts until L ([`Config::lease`](crate::Config::lease)) after the clock reading
-    /// taken at that round's [`RoundStarted`](Leadership::RoundStarted). If the responses were slow, that time may already have passed.
-    /// Plain Raft never confirms a round.
+    /// A majority has acknowledged `round`. The lease now lasts until L
+    /// ([`Config::lease`](crate::Config::lease)) after the clock reading taken at that round's
+    /// [`RoundStarted`](Leadership::RoundStarted). If the responses were slow, that time may
+    /// already have passed. Plain Raft never confirms a round.
     Confirmed {
         /// The leader's term.
         term: Term,
         /// The newest round that a majority has acknowledged.
         round: Round,
     },
-    /// This node has lost its leadership and its lease. Each [`Gained`](Leadership::Gained) is followed by exactly one `Lost`, which
-    /// precedes any `Persist` or `TimeoutNow` in the same step.
+    /// This node has lost its leadership and its lease. Each [`Gained`](Leadership::Gained) is
+    /// followed by exactly one `Lost`, which precedes any `Persist` or `TimeoutNow` in the same
+    /// step.
     ///
-    /// Do not wait for this action to stop work. A partitioned leader steps down about two election timeouts after its last confirmed
-    /// round, and another node may be the leader by then. Work must stop when the [`Lease`](crate::Lease) expires, and no action announces
-    /// that moment.
+    /// Do not wait for this action to stop work. A partitioned leader steps down about two election
+    /// timeouts after its last confirmed round, and another node may be the leader by then. Work
+    /// must stop when the [`Lease`](crate::Lease) expires, and no action announces that moment.
     Lost {
         /// The term in which this node was the leader.
         term: Term,
@@ -165,24 +182,27 @@ pub enum Leadership {
     },
 }
 
-/// The actions of a step, in the order in which the driver must execute them. The list dereferences to a slice, iterates by value,
-/// and converts into a `Vec<Action>`.
+/// The actions of a step, in the order in which the driver must execute them. The list dereferences
+/// to a slice, iterates by value, and converts into a `Vec<Action>`.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 #[must_use = "execute every action, in order"]
 pub struct Actions {
     list: Vec<Action>,
     /// Where the actions of the current step begin.
     step: usize,
-    /// The index after which the current step appends entries, if it does. A step writes to the log at most once.
+    /// The index after which the current step appends entries, if it does. A step writes to the log
+    /// at most once.
     writes_after: Option<LogIndex>,
-    /// Set only by an `Engine` with a log. Without it, the leader notifies all followers of every commit.
+    /// Set only by an `Engine` with a log. Without it, the leader notifies all followers of every
+    /// commit.
     pub(crate) notices: Option<Box<Notices>>,
 }
 
 impl Actions {
-    /// Whether a leader's write precedes the messages that carry its entries. A bare `Raft` sends first, so that the followers write in
-    /// parallel with the leader. An `Engine` writes first, because its driver reads the entries from the log to send them. It
-    /// stays parallel by letting the messages overtake the sync.
+    /// Whether a leader's write precedes the messages that carry its entries. A bare `Raft` sends
+    /// first, so that the followers write in parallel with the leader. An `Engine` writes first,
+    /// because its driver reads the entries from the log to send them. It stays parallel by letting
+    /// the messages overtake the sync.
     #[inline]
     pub(crate) fn writes_first(&self) -> bool {
         self.notices.is_some()
@@ -246,7 +266,8 @@ impl Actions {
         self.push(Action::Send { to, message });
     }
 
-    /// Sends `AppendEntries` to the follower in this slot, and records which commit index it carries.
+    /// Sends `AppendEntries` to the follower in this slot, and records which commit index it
+    /// carries.
     #[inline]
     pub(crate) fn send_entries(&mut self, slot: usize, to: NodeId, message: AppendEntries) {
         if let Some(notices) = &mut self.notices {
@@ -262,8 +283,8 @@ impl Actions {
         }
     }
 
-    /// Adds a `Persist`. If the step already has one, this updates it in place, which is safe because all messages of the step come after
-    /// it.
+    /// Adds a `Persist`. If the step already has one, this updates it in place, which is safe
+    /// because all messages of the step come after it.
     pub(crate) fn persist(&mut self, state: HardState) {
         for action in self.list.iter_mut().skip(self.step) {
             if let Action::Persist(earlier) = action {

@@ -1,7 +1,9 @@
-//! The follower's side of log replication: section 5.3, and Figure 2's "AppendEntries RPC, receiver implementation".
+//! The follower's side of log replication: section 5.3, and Figure 2's "AppendEntries RPC, receiver
+//! implementation".
 //!
-//! Messages may be late or duplicated. So a follower deletes entries only on a real conflict, and it acknowledges and commits only the
-//! prefix of its log that it has verified against the current leader's log.
+//! Messages may be late or duplicated. So a follower deletes entries only on a real conflict, and
+//! it acknowledges and commits only the prefix of its log that it has verified against the current
+//! leader's log.
 
 use rand_core::Rng;
 
@@ -30,8 +32,9 @@ pub(crate) fn on_append_entries(
         let prev = request.prev_log.index;
         let hint = LogPosition::default();
         let result = AppendResult::Refused { prev, hint };
-        // Do not echo the round. The sender may also be the leader of the current term. It would mistake a round of its earlier term for a
-        // recent one, and conclude from the rejection that this node has lost entries.
+        // Do not echo the round. The sender may also be the leader of the current term. It would
+        // mistake a round of its earlier term for a recent one, and conclude from the rejection
+        // that this node has lost entries.
         refuse_entries(raft, from, Round(0), result, actions);
         return Ok(());
     }
@@ -40,7 +43,8 @@ pub(crate) fn on_append_entries(
         let campaigned = raft.state.role.kind() != RoleKind::Follower;
         let new_round = rounds::accept_leader(raft, from, request.term, request.round, actions)?;
         if campaigned {
-            // A candidate only steps down here. The leader retries the entries after its next round.
+            // A candidate only steps down here. The leader retries the entries after its next
+            // round.
             return if new_round {
                 Ok(())
             } else {
@@ -48,8 +52,8 @@ pub(crate) fn on_append_entries(
             };
         }
     }
-    // The leader counts this response towards its majority, as it does a heartbeat response. So a node that cannot honour the leader's
-    // lease must not respond.
+    // The leader counts this response towards its majority, as it does a heartbeat response. So a
+    // node that cannot honour the leader's lease must not respond.
     if !raft.promise(request.lease) {
         actions.report(Report::LeaseTooLong { leader: from });
         return Ok(());
@@ -105,7 +109,8 @@ fn take_entries(
     let through = check_entries(request)?;
     check_verified(log, request, through)?;
     if prev.index > log.verified && !log.holds(prev) {
-        // "2. Reply false if log doesn't contain an entry at prevLogIndex whose term matches prevLogTerm."
+        // "2. Reply false if log doesn't contain an entry at prevLogIndex whose term matches
+        // prevLogTerm."
         if request.compacted {
             fetch_snapshot(from, prev, actions);
         }
@@ -122,13 +127,15 @@ fn take_entries(
     }
     let verified_more = through > log.verified;
     log.verified = log.verified.max(through);
-    // "5. If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index of last new entry)." Entries that have not been verified
-    // against this leader's log must not be committed, because the leader may have different ones.
+    // "5. If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index of last new
+    // entry)." Entries that have not been verified against this leader's log must not be committed,
+    // because the leader may have different ones.
     log.leader_commit = log.leader_commit.max(request.leader_commit);
     if let Some(through) = log.commit_to(log.leader_commit.min(log.verified)) {
         actions.log(LogAction::Commit { through });
-        // A message that only advances the commit index needs no response, because the next heartbeat response reports that index. If an
-        // earlier acknowledgement was lost, the leader probes again in its next round.
+        // A message that only advances the commit index needs no response, because the next
+        // heartbeat response reports that index. If an earlier acknowledgement was lost, the leader
+        // probes again in its next round.
         if !verified_more {
             return Ok(());
         }
@@ -162,9 +169,10 @@ fn check_entries(request: &AppendEntries) -> Result<LogIndex, DropReason> {
     }
 }
 
-/// Checks that the message agrees with the verified prefix of the log. Every leader has all committed entries and never overwrites its own
-/// log, so a correct leader cannot contradict that prefix. An entry that is missing from it was compacted. Terms never fall along a log,
-/// so it had at most the term of the base.
+/// Checks that the message agrees with the verified prefix of the log. Every leader has all
+/// committed entries and never overwrites its own log, so a correct leader cannot contradict that
+/// prefix. An entry that is missing from it was compacted. Terms never fall along a log, so it had
+/// at most the term of the base.
 #[inline]
 fn check_verified(log: &Log, request: &AppendEntries, through: LogIndex) -> Result<(), DropReason> {
     let prev = request.prev_log;
@@ -190,11 +198,12 @@ fn check_verified(log: &Log, request: &AppendEntries, through: LogIndex) -> Resu
     })
 }
 
-/// "3. If an existing entry conflicts with a new one (same index but different terms), delete the existing entry and all that
-/// follow it. 4. Append any new entries not already in the log."
+/// "3. If an existing entry conflicts with a new one (same index but different terms), delete the
+/// existing entry and all that follow it. 4. Append any new entries not already in the log."
 ///
-/// The entries up to `known` are known to match. Matching entries after it are kept, and if nothing conflicts, so is the rest of the log.
-/// Otherwise a delayed message would delete entries that this node has already acknowledged.
+/// The entries up to `known` are known to match. Matching entries after it are kept, and if nothing
+/// conflicts, so is the rest of the log. Otherwise a delayed message would delete entries that this
+/// node has already acknowledged.
 #[inline(always)]
 fn write(
     log: &mut Log,

@@ -1,7 +1,7 @@
 //! Membership changes, one server at a time (thesis chapter 4).
 //!
-//! The leader accepts a change only if the majorities of all configurations that can be in use at once overlap, and if the new
-//! configuration can still commit entries.
+//! The leader accepts a change only if the majorities of all configurations that can be in use at
+//! once overlap, and if the new configuration can still commit entries.
 
 use rand_core::Rng;
 
@@ -45,8 +45,9 @@ pub(crate) fn check_change(
     if leader.is_transferring() {
         return Err(ChangeRefusal::Transferring);
     }
-    // A new leader must first commit an entry of its own term. Otherwise it and an earlier leader could each change the membership by one
-    // server, and the majorities of the two results need not overlap.
+    // A new leader must first commit an entry of its own term. Otherwise it and an earlier leader
+    // could each change the membership by one server, and the majorities of the two results need
+    // not overlap.
     if log.commit < replication.first {
         return Err(ChangeRefusal::TooEarly);
     }
@@ -76,8 +77,9 @@ pub(crate) fn check_change(
     };
     let keeps_up =
         |members: &Membership| members.reached(|slot| leader.has_caught_up(Some(slot), recent));
-    // Without a majority of live voters, the cluster could not even undo the change. If the new majority depended on a voter that still has
-    // to catch up, all commits would stall until it has.
+    // Without a majority of live voters, the cluster could not even undo the change. If the new
+    // majority depended on a voter that still has to catch up, all commits would stall until it
+    // has.
     if !changed.reached(alive) || (keeps_up(members) && !keeps_up(&changed)) {
         return Err(ChangeRefusal::NoMajority);
     }

@@ -1,5 +1,5 @@
-//! Advances the leader's commit index and announces it to the followers. Also makes a leader step down when it can send heartbeats but
-//! cannot commit.
+//! Advances the leader's commit index and announces it to the followers. Also makes a leader step
+//! down when it can send heartbeats but cannot commit.
 
 use rand_core::Rng;
 
@@ -11,8 +11,9 @@ use crate::role::{Part, Role};
 use crate::types::{LogIndex, LogPosition, NodeId};
 use crate::{removed, replication};
 
-/// Figure 2, leaders: "If there exists an N such that N > commitIndex, a majority of matchIndex\[i\] >= N, and
-/// log\[N\].term == currentTerm: set commitIndex = N (sections 5.3, 5.4)."
+/// Figure 2, leaders: "If there exists an N such that N > commitIndex, a majority of
+/// matchIndex\[i\] >= N, and log\[N\].term == currentTerm: set commitIndex = N (sections 5.3,
+/// 5.4)."
 pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let replication = raft.state.role.replication_mut();
     let (Some(log), Some(replication)) = (raft.state.log.as_deref_mut(), replication) else {
@@ -25,7 +26,8 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
             .map_or(LogIndex(0), |progress| progress.matched)
     };
     let index = raft.state.membership.reached_above(log.commit, matched);
-    // Only entries of the current term are committed by counting replicas (Figure 8). They start at `first`.
+    // Only entries of the current term are committed by counting replicas (Figure 8). They start at
+    // `first`.
     if index < replication.first {
         return;
     }
@@ -35,12 +37,14 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     };
     let prev_log = log.last();
     replication.reset_stall_timeout(raft.state.round);
-    // The commit precedes every message that announces it, so that no follower exposes an entry before the leader's own readers can see it.
+    // The commit precedes every message that announces it, so that no follower exposes an entry
+    // before the leader's own readers can see it.
     actions.log(LogAction::Commit { through });
     let changed = raft.state.membership.since();
     let commits_change = earlier < changed && changed <= through.index;
     let is_first = earlier < replication.first;
-    // While later entries are uncommitted, another commit will follow soon, so this one usually needs no message of its own.
+    // While later entries are uncommitted, another commit will follow soon, so this one usually
+    // needs no message of its own.
     let notifies_all = commits_change
         || is_first
         || actions
@@ -79,8 +83,9 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     }
 }
 
-/// Commits an entry that the driver knows to be committed, for example from before a restart. If the log contains this entry, it matches
-/// the committed log up to that entry (the Log Matching Property, section 5.3).
+/// Commits an entry that the driver knows to be committed, for example from before a restart. If
+/// the log contains this entry, it matches the committed log up to that entry (the Log Matching
+/// Property, section 5.3).
 pub(crate) fn restore(raft: &mut Raft<impl Rng>, position: LogPosition, actions: &mut Actions) {
     let log = raft.state.log.as_mut().filter(|log| log.holds(position));
     if let Some(through) = log.and_then(|log| log.commit_to(position.index)) {
@@ -105,10 +110,12 @@ pub(crate) fn notify(raft: &mut Raft<impl Rng>, to: NodeId, actions: &mut Action
     }
 }
 
-/// Whether uncommitted entries have waited for two election timeouts without `AppendEntries` responses from a majority. Without this check,
-/// heartbeats would keep a leader in office that cannot commit, and its followers could not elect another.
+/// Whether uncommitted entries have waited for two election timeouts without `AppendEntries`
+/// responses from a majority. Without this check, heartbeats would keep a leader in office that
+/// cannot commit, and its followers could not elect another.
 ///
-/// The timeout doubles each time this node steps down for this reason, so that a large entry on a slow link eventually gets through.
+/// The timeout doubles each time this node steps down for this reason, so that a large entry on a
+/// slow link eventually gets through.
 pub(crate) fn log_stalled(raft: &mut Raft<impl Rng>) -> bool {
     let replication = raft.state.role.replication_mut();
     let (Some(log), Some(replication)) = (&raft.state.log, replication) else {
@@ -117,7 +124,8 @@ pub(crate) fn log_stalled(raft: &mut Raft<impl Rng>) -> bool {
     let last = log.last().index;
     let mut heard = replication.heard;
     for (slot, progress) in replication.progress.iter().enumerate() {
-        // A follower that has all entries receives no requests, so its silence is not a sign of a stall.
+        // A follower that has all entries receives no requests, so its silence is not a sign of a
+        // stall.
         if progress.matched == last {
             heard = heard.with(slot);
         }

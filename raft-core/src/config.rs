@@ -23,30 +23,36 @@ use crate::types::{MAX_MEMBERS, NodeId};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Options {
-    /// The time between two rounds of heartbeats. At least [`Config::MIN_HEARTBEAT`], at most a third of the election
-    /// timeout. Default: 50 ms.
+    /// The time between two rounds of heartbeats. At least [`Config::MIN_HEARTBEAT`], at most a
+    /// third of the election timeout. Default: 50 ms.
     pub heartbeat_interval: Duration,
-    /// The minimum election timeout, called T in this documentation. A follower that receives no heartbeats presumes its leader lost after
-    /// T, and campaigns within another T. At most [`Config::MAX_ELECTION_TIMEOUT`]. Default: 500 ms.
+    /// The minimum election timeout, called T in this documentation. A follower that receives no
+    /// heartbeats presumes its leader lost after T, and campaigns within another T. At most
+    /// [`Config::MAX_ELECTION_TIMEOUT`]. Default: 500 ms.
     pub election_timeout: Duration,
-    /// The lease length, called L in this documentation. Once a majority acknowledges a round of heartbeats, no other leader can be elected
-    /// until L after the start of that round. At most 99/101 of T, which allows each clock to drift by 1 % in either direction. Rounded
-    /// down to whole microseconds. Default (`None`): 0.8 T.
+    /// The lease length, called L in this documentation. Once a majority acknowledges a round of
+    /// heartbeats, no other leader can be elected until L after the start of that round. At most
+    /// 99/101 of T, which allows each clock to drift by 1 % in either direction. Rounded down to
+    /// whole microseconds. Default (`None`): 0.8 T.
     ///
     /// With zero, the node takes no lease as a leader, and as a follower it acts on
     /// [hints](crate::Event::Suspect) that its leader has failed.
     pub lease: Option<Duration>,
     /// The election rules. Default: [`Protocol::Standard`].
     pub protocol: Protocol,
-    /// Whether this voter is a witness, which votes and stores the whole log, but does not campaign. As an exception, a witness with a log
-    /// campaigns if no other voter seems able to win, and then transfers leadership as soon as it can. Default: `false`.
+    /// Whether this voter is a witness, which votes and stores the whole log, but does not
+    /// campaign. As an exception, a witness with a log campaigns if no other voter seems able to
+    /// win, and then transfers leadership as soon as it can. Default: `false`.
     pub witness: bool,
-    /// The election priority: which voters campaign first when they lose their leader at the same time. Default: [`Turn::ANY`].
+    /// The election priority: which voters campaign first when they lose their leader at the same
+    /// time. Default: [`Turn::ANY`].
     pub turn: Turn,
-    /// The maximum number of unacknowledged entries in flight to each follower. At least 1. Default: 4,096.
+    /// The maximum number of unacknowledged entries in flight to each follower. At least 1.
+    /// Default: 4,096.
     #[doc(alias = "max_inflight")]
     pub window: u32,
-    /// A leader rejects proposals while it has this many uncommitted entries or more. At least 1. Default: 65,536.
+    /// A leader rejects proposals while it has this many uncommitted entries or more. At least 1.
+    /// Default: 65,536.
     pub uncommitted: u32,
 }
 
@@ -65,13 +71,16 @@ impl Default for Options {
     }
 }
 
-/// An election priority, expressed as the range from which a node draws the random part of its election timeouts.
+/// An election priority, expressed as the range from which a node draws the random part of its
+/// election timeouts.
 ///
-/// The interval [0, T) is divided into `of` equal ranges, and the node uses range number `index`, counted from 0. A voter with a lower
-/// index campaigns first, and so wins if the logs are equally up to date.
+/// The interval [0, T) is divided into `of` equal ranges, and the node uses range number `index`,
+/// counted from 0. A voter with a lower index campaigns first, and so wins if the logs are equally
+/// up to date.
 ///
-/// Every timeout stays within [T, 2T), so the safety of votes and leases does not depend on this setting, and the voters need not agree on
-/// it. Elections fail more often if many voters share a range, or if a range is not much longer than a network round trip.
+/// Every timeout stays within [T, 2T), so the safety of votes and leases does not depend on this
+/// setting, and the voters need not agree on it. Elections fail more often if many voters share a
+/// range, or if a range is not much longer than a network round trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[doc(alias = "priority")]
@@ -92,8 +101,9 @@ impl Turn {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Protocol {
-    /// Pre-vote, leader stickiness and check-quorum, plus the leases that depend on them. They cannot be enabled separately, because
-    /// stickiness without check-quorum can prevent a connected majority from electing a leader.
+    /// Pre-vote, leader stickiness and check-quorum, plus the leases that depend on them. They
+    /// cannot be enabled separately, because stickiness without check-quorum can prevent a
+    /// connected majority from electing a leader.
     #[default]
     Standard,
     /// Only the rules of the paper's section 5.2, for comparison and for learning. No leases.
@@ -112,7 +122,8 @@ pub struct Config {
     pub(crate) turn: Turn,
     pub(crate) window: u32,
     pub(crate) uncommitted: u32,
-    /// The number of heartbeat intervals in T. Replication measures its timeouts in rounds of heartbeats.
+    /// The number of heartbeat intervals in T. Replication measures its timeouts in rounds of
+    /// heartbeats.
     pub(crate) rounds_in_timeout: u32,
 }
 
@@ -199,8 +210,9 @@ impl Config {
         self.election_timeout
     }
 
-    /// How long a leader stays in office without responses from a majority (check-quorum, thesis section 6.2). This is 2T, plus half a
-    /// heartbeat interval for the responses to the last round to arrive. Plain Raft does not use it.
+    /// How long a leader stays in office without responses from a majority (check-quorum, thesis
+    /// section 6.2). This is 2T, plus half a heartbeat interval for the responses to the last round
+    /// to arrive. Plain Raft does not use it.
     pub fn quorum_window(&self) -> Duration {
         self.election_timeout * 2 + self.heartbeat_interval / 2
     }
@@ -243,8 +255,8 @@ fn rounds_in(election_timeout: Duration, heartbeat_interval: Duration) -> u32 {
     u32::try_from(rounds).unwrap_or(u32::MAX)
 }
 
-/// Whether a lease expires before the election timeout of a follower that acknowledged it, even if both clocks drift by d = 1 %. This
-/// requires L <= T (1 - d) / (1 + d).
+/// Whether a lease expires before the election timeout of a follower that acknowledged it, even if
+/// both clocks drift by d = 1 %. This requires L <= T (1 - d) / (1 + d).
 #[cold]
 #[inline(never)]
 fn lease_fits(lease: Duration, election_timeout: Duration) -> bool {
@@ -270,22 +282,24 @@ pub enum ConfigError {
         /// The election timeout.
         value: Duration,
     },
-    /// The heartbeat interval is below [`Config::MIN_HEARTBEAT`] or above a third of the election timeout.
+    /// The heartbeat interval is below [`Config::MIN_HEARTBEAT`] or above a third of the election
+    /// timeout.
     HeartbeatInterval {
         /// The heartbeat interval.
         value: Duration,
         /// The election timeout.
         election_timeout: Duration,
     },
-    /// The lease is shorter than a microsecond, or longer than 99/101 of the election timeout. The core
-    /// accepts exactly zero, but a member of `raft-replica` does not.
+    /// The lease is shorter than a microsecond, or longer than 99/101 of the election timeout. The
+    /// core accepts exactly zero, but a member of `raft-replica` does not.
     Lease {
         /// The lease.
         value: Duration,
         /// The election timeout.
         election_timeout: Duration,
     },
-    /// The election priority is invalid: `index` is not below `of`, or `of` exceeds [`MAX_MEMBERS`](crate::Membership::MAX_MEMBERS).
+    /// The election priority is invalid: `index` is not below `of`, or `of` exceeds
+    /// [`MAX_MEMBERS`](crate::Membership::MAX_MEMBERS).
     Turn {
         /// The election priority.
         value: Turn,

@@ -1,7 +1,8 @@
 //! The candidate's side of elections: section 5.2, and pre-vote (thesis section 9.6).
 //!
-//! With pre-vote, a node increments its term only after a majority has indicated that it would win, or when the leader transfers leadership
-//! to it. So a node that cannot win does not depose a healthy leader.
+//! With pre-vote, a node increments its term only after a majority has indicated that it would win,
+//! or when the leader transfers leadership to it. So a node that cannot win does not depose a
+//! healthy leader.
 
 use rand_core::Rng;
 
@@ -18,17 +19,19 @@ use crate::role::{Candidate, Cause, Leader, Part, PreCandidate, Role};
 use crate::types::{NodeId, Round, Term};
 use crate::{replication, rounds};
 
-/// Figure 2, followers: "If election timeout elapses without receiving AppendEntries RPC from current leader or granting vote to candidate:
-/// convert to candidate." With pre-vote, the node first becomes a pre-candidate.
+/// Figure 2, followers: "If election timeout elapses without receiving AppendEntries RPC from
+/// current leader or granting vote to candidate: convert to candidate." With pre-vote, the node
+/// first becomes a pre-candidate.
 ///
-/// After a failed election the node returns to pre-vote, so that its term does not keep growing while it is partitioned.
+/// After a failed election the node returns to pre-vote, so that its term does not keep growing
+/// while it is partitioned.
 pub(crate) fn campaign(raft: &mut Raft<impl Rng>, reason: TransitionReason, actions: &mut Actions) {
     raft.awaits_turn = false;
     if let Some(reason) = no_campaign(raft, raft.state.hard.current_term) {
         actions.report(Report::NoCampaign { reason });
         if let Some(log) = &mut raft.state.log {
-            // The other voters get 2T to elect a leader. If they have not succeeded by the next timeout, a witness or paused node must
-            // campaign itself.
+            // The other voters get 2T to elect a leader. If they have not succeeded by the next
+            // timeout, a witness or paused node must campaign itself.
             log.stands_in = raft.config.witness | raft.state.paused;
             // Check again after T. A learner may also have been promoted by then.
             let after = raft.config.election_timeout;
@@ -84,8 +87,8 @@ fn become_pre_candidate(
     }
 }
 
-/// Figure 2, candidates: "On conversion to candidate, start election: increment currentTerm, vote for
-/// self, reset election timer, send RequestVote RPCs to all other servers."
+/// Figure 2, candidates: "On conversion to candidate, start election: increment currentTerm, vote
+/// for self, reset election timer, send RequestVote RPCs to all other servers."
 fn become_candidate(
     raft: &mut Raft<impl Rng>,
     cause: Cause,
@@ -113,8 +116,9 @@ fn begin_candidacy(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     request_votes(raft, actions);
 }
 
-/// Sends the request to all voters that have not granted it yet, and schedules a retry. Without retries, one lost datagram, or a voter
-/// whose timeout expires a few milliseconds later, could make the election fail.
+/// Sends the request to all voters that have not granted it yet, and schedules a retry. Without
+/// retries, one lost datagram, or a voter whose timeout expires a few milliseconds later, could
+/// make the election fail.
 pub(crate) fn request_votes(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     raft.awaits_turn = false;
     let term = raft.state.hard.current_term;
@@ -151,8 +155,8 @@ pub(crate) fn request_votes(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     raft.timers.set(Timer::Repeat, half, actions);
 }
 
-/// Figure 2, candidates: "If votes received from majority of servers: become leader." Leaders: "Upon
-/// election: send initial empty AppendEntries RPCs (heartbeat) to each server."
+/// Figure 2, candidates: "If votes received from majority of servers: become leader." Leaders:
+/// "Upon election: send initial empty AppendEntries RPCs (heartbeat) to each server."
 fn become_leader(raft: &mut Raft<impl Rng>, cause: Cause, actions: &mut Actions) {
     let config = &raft.config;
     let own = raft.state.membership.slot_of(config.id).unwrap_or_default();
@@ -201,8 +205,8 @@ pub(crate) fn on_request_vote_response(
         return Err(DropReason::Stale);
     }
     let Role::Candidate(candidate) = &mut raft.state.role else {
-        // A late rejection carries the voter's term, in which this node need not have campaigned. A granted vote always belongs to a term
-        // in which it did.
+        // A late rejection carries the voter's term, in which this node need not have campaigned. A
+        // granted vote always belongs to a term in which it did.
         let asked = hard.voted_for == Some(raft.config.id);
         return Err(if asked || !response.vote_granted {
             DropReason::Stale
@@ -284,7 +288,8 @@ pub(crate) fn resume(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let Role::Follower(follower) = &raft.state.role else {
         return;
     };
-    // The election timer may have expired during the pause. Restart it, or the node would never campaign.
+    // The election timer may have expired during the pause. Restart it, or the node would never
+    // campaign.
     if was_paused && follower.part == Part::LeaderLost {
         raft.become_follower(Part::LeaderLost, actions);
     }

@@ -8,8 +8,8 @@ use crate::role::Role;
 use crate::types::{LogPosition, Term};
 use crate::{commit, removed};
 
-/// The highest term that a driver can set. It leaves plenty of terms for elections below the upper half of the range, which drivers treat as
-/// corruption.
+/// The highest term that a driver can set. It leaves plenty of terms for elections below the upper
+/// half of the range, which drivers treat as corruption.
 const MAX_RAISED_TERM: Term = Term(u64::MAX / 4);
 
 pub(crate) fn raise_term(raft: &mut Raft<impl Rng>, at_least: Term, actions: &mut Actions) {
@@ -29,7 +29,8 @@ pub(crate) fn learn_commit(
     if position.index <= earlier || !raft.state.log().is_some_and(|log| log.holds(position)) {
         return;
     }
-    // A leader of an earlier term may not have the entry. This node must not follow it, or its messages would contradict a committed entry.
+    // A leader of an earlier term may not have the entry. This node must not follow it, or its
+    // messages would contradict a committed entry.
     if let Some(term) = term {
         raise_term(raft, term, actions);
     }

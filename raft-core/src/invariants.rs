@@ -9,7 +9,8 @@ use crate::role::{Leader, Progress, Role};
 use crate::state::State;
 use crate::types::Term;
 
-/// A violated invariant. It always indicates a bug in this crate, not in the application or in a peer.
+/// A violated invariant. It always indicates a bug in this crate, not in the application or in a
+/// peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Violation {
@@ -17,7 +18,8 @@ pub enum Violation {
     NoVoteForItself,
     /// The node has a vote, a leader or a candidacy in term 0.
     ActiveInTermZero,
-    /// The votes of a candidate or pre-candidate omit its own vote, include an unknown voter, or already form a majority.
+    /// The votes of a candidate or pre-candidate omit its own vote, include an unknown voter, or
+    /// already form a majority.
     Votes,
     /// The node has seen a round of heartbeats but knows no leader, or the reverse.
     RoundWithoutLeader,
@@ -25,12 +27,14 @@ pub enum Violation {
     Leader,
     /// A leader's started, acknowledged and confirmed rounds are inconsistent.
     Rounds,
-    /// A node that runs plain Raft has lease state: it has promised not to vote, is in [`Part::LeaderAlive`](crate::state::Part::LeaderAlive), or
-    /// has confirmed a round.
+    /// A node that runs plain Raft has lease state: it has promised not to vote, is in
+    /// [`Part::LeaderAlive`](crate::state::Part::LeaderAlive), or has confirmed a round.
     PromiseInPlainRaft,
-    /// The stored [`HardState::election_timeout`](crate::HardState::election_timeout) is shorter than the configured one.
+    /// The stored [`HardState::election_timeout`](crate::HardState::election_timeout) is shorter
+    /// than the configured one.
     PromiseTooShort,
-    /// The log's indexes and terms are inconsistent with each other, with the membership or with the current term.
+    /// The log's indexes and terms are inconsistent with each other, with the membership or with
+    /// the current term.
     Log,
     /// A leader's replication progress is inconsistent with its log.
     Replication,
@@ -49,8 +53,8 @@ impl fmt::Display for Violation {
 impl core::error::Error for Violation {}
 
 impl State {
-    /// Checks the invariants of a node with this configuration. Debug builds do so after every step, and the simulator does so in every
-    /// build.
+    /// Checks the invariants of a node with this configuration. Debug builds do so after every
+    /// step, and the simulator does so in every build.
     ///
     /// # Errors
     ///
@@ -92,7 +96,8 @@ impl State {
                 }
             }
         }
-        // A leader that stepped down without a new term is still recorded as the leader of that term.
+        // A leader that stepped down without a new term is still recorded as the leader of that
+        // term.
         let led = self.leader != me || self.hard.voted_for == me;
         ensure(leads || led, Violation::Leader)
     }

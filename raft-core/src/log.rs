@@ -1,7 +1,9 @@
-//! The core's view of the log: indexes, terms and membership changes. The driver stores the content of the entries.
+//! The core's view of the log: indexes, terms and membership changes. The driver stores the content
+//! of the entries.
 //!
-//! Terms are run-length encoded, so memory use grows with the number of terms and membership changes, not with the number of entries. The
-//! indexes always satisfy base <= commit <= verified <= last.
+//! Terms are run-length encoded, so memory use grows with the number of terms and membership
+//! changes, not with the number of entries. The indexes always satisfy base <= commit <=
+//! verified <= last.
 
 use alloc::vec::Vec;
 
@@ -15,7 +17,8 @@ pub use crate::log_error::LogError;
 pub use crate::membership::Change;
 pub use crate::stored_log::StoredLog;
 
-/// A range of consecutive entries of one term. The driver transports their content alongside the message.
+/// A range of consecutive entries of one term. The driver transports their content alongside the
+/// message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Entries {
@@ -42,7 +45,8 @@ pub struct Log {
     /// In ascending order. Empty if the log has no entries.
     runs: SmallVec<Run, 2>,
     last: LogPosition,
-    /// The membership before each change that is still in the log, oldest first. [`State`](crate::state::State) holds the current one.
+    /// The membership before each change that is still in the log, oldest first.
+    /// [`State`](crate::state::State) holds the current one.
     earlier: Vec<Membership>,
     /// Figure 2's commitIndex. It never decreases.
     pub(crate) commit: LogIndex,
@@ -52,7 +56,8 @@ pub struct Log {
     pub(crate) leader_commit: LogIndex,
     /// False for a node that joins a cluster and has no snapshot yet.
     pub(crate) has_base: bool,
-    /// Whether this node campaigns although it is a witness or paused, because no other voter seems able to.
+    /// Whether this node campaigns although it is a witness or paused, because no other voter seems
+    /// able to.
     pub(crate) stands_in: bool,
     /// How often this node has stepped down because replication stalled, since the last commit.
     pub(crate) stalls: u8,
@@ -86,13 +91,15 @@ impl Log {
         self.base
     }
 
-    /// Whether the log has a base. A node that joins a cluster has none until it installs its first snapshot.
+    /// Whether the log has a base. A node that joins a cluster has none until it installs its first
+    /// snapshot.
     pub fn has_base(&self) -> bool {
         self.has_base
     }
 
-    /// Figure 2's commitIndex, "index of highest log entry known to be committed". After a restart it starts at the base, unless the driver
-    /// restores it with [`StoredLog::with_commit`](crate::log::StoredLog::with_commit).
+    /// Figure 2's commitIndex, "index of highest log entry known to be committed". After a restart
+    /// it starts at the base, unless the driver restores it with
+    /// [`StoredLog::with_commit`](crate::log::StoredLog::with_commit).
     pub fn commit(&self) -> LogIndex {
         self.commit
     }
@@ -102,7 +109,8 @@ impl Log {
         self.verified
     }
 
-    /// The highest commit index received from the current term's leader. It may be beyond the end of this log.
+    /// The highest commit index received from the current term's leader. It may be beyond the end
+    /// of this log.
     pub fn leader_commit(&self) -> LogIndex {
         self.leader_commit
     }
@@ -133,8 +141,8 @@ impl Log {
         self.term_at(position.index) == Some(position.term)
     }
 
-    /// The last entry that could match a log that contains `position`: neither its index nor its term is greater than that of `position`.
-    /// Returns the base if there is no such entry.
+    /// The last entry that could match a log that contains `position`: neither its index nor its
+    /// term is greater than that of `position`. Returns the base if there is no such entry.
     pub(crate) fn last_possible_match(&self, position: LogPosition) -> LogPosition {
         let mut index = position.index.min(self.last.index);
         for run in self.runs.iter().rev() {
@@ -151,8 +159,8 @@ impl Log {
         self.base
     }
 
-    /// The entries from `first` onwards that fit into one message: at most `most`, all of one term. A membership change is always sent
-    /// alone. `members` is the current membership.
+    /// The entries from `first` onwards that fit into one message: at most `most`, all of one term.
+    /// A membership change is always sent alone. `members` is the current membership.
     #[inline]
     pub(crate) fn entries_from(
         &self,
@@ -299,7 +307,8 @@ impl Log {
         from_latest.find(|members| members.since() <= index)
     }
 
-    /// Whether a node that is not in `members`, the current membership, was a member at this entry or at a later one.
+    /// Whether a node that is not in `members`, the current membership, was a member at this entry
+    /// or at a later one.
     pub(crate) fn had_member_since(
         &self,
         index: LogIndex,
@@ -311,7 +320,8 @@ impl Log {
         steps.any(|(before, after)| after.since() > index && before.slot_of(id).is_some())
     }
 
-    /// Whether the indexes, terms and membership changes are consistent. `members` is the current membership.
+    /// Whether the indexes, terms and membership changes are consistent. `members` is the current
+    /// membership.
     pub(crate) fn is_sound(&self, members: &Membership) -> bool {
         let base = self.base;
         let last = self.last;
@@ -342,13 +352,15 @@ impl Log {
             && (self.has_base || last == LogPosition::default())
     }
 
-    /// Discards what was verified against the previous leader's log. A new leader may have different entries after the commit index.
+    /// Discards what was verified against the previous leader's log. A new leader may have
+    /// different entries after the commit index.
     pub(crate) fn enter_term(&mut self) {
         self.verified = self.commit;
         self.leader_commit = self.commit;
     }
 
-    /// Advances the commit index. Returns the newly committed position, or `None` if nothing changed.
+    /// Advances the commit index. Returns the newly committed position, or `None` if nothing
+    /// changed.
     #[inline]
     pub(crate) fn commit_to(&mut self, index: LogIndex) -> Option<LogPosition> {
         if index <= self.commit {

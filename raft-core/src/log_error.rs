@@ -9,7 +9,8 @@ use crate::types::{LogIndex, LogPosition, Term};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LogError {
-    /// The log has entries, but the node has not yet received the snapshot with which it joins its cluster.
+    /// The log has entries, but the node has not yet received the snapshot with which it joins its
+    /// cluster.
     NoBase,
     /// An entry has term 0, or a lower term than the entry before it.
     Term {

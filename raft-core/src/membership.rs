@@ -6,10 +6,11 @@ use crate::config::ConfigError;
 use crate::types::{LogIndex, LogPosition, MAX_MEMBERS, NodeId};
 use crate::words::in_words;
 
-/// The configuration of a cluster: its voters, and its learners, which receive the log but do not count towards a majority.
+/// The configuration of a cluster: its voters, and its learners, which receive the log but do not
+/// count towards a majority.
 ///
-/// Each member has a slot: a small number that stays the same for as long as it is a member. Slots index a [`MemberSet`] and the leader's
-/// per-member arrays.
+/// Each member has a slot: a small number that stays the same for as long as it is a member. Slots
+/// index a [`MemberSet`] and the leader's per-member arrays.
 ///
 /// ```
 /// use raft_core::{Membership, NodeId};
@@ -32,7 +33,8 @@ pub struct Membership {
     entry: LogPosition,
 }
 
-/// Validates a deserialized membership. For example, a [`MemberSet`] could not represent a slot above 63.
+/// Validates a deserialized membership. For example, a [`MemberSet`] could not represent a slot
+/// above 63.
 #[cfg(feature = "serde")]
 mod stored {
     use super::{LogPosition, MAX_MEMBERS, MemberSet, NodeId, SmallVec};
@@ -82,12 +84,13 @@ impl Membership {
     /// The largest number of members.
     pub const MAX_MEMBERS: usize = MAX_MEMBERS;
 
-    /// The initial members of a cluster, in any order. All of them are voters. Every initial member must be given the same list, which the
-    /// core cannot verify.
+    /// The initial members of a cluster, in any order. All of them are voters. Every initial member
+    /// must be given the same list, which the core cannot verify.
     ///
     /// # Errors
     ///
-    /// [`ConfigError`] if a voter is listed twice, or if there are more than [`Membership::MAX_MEMBERS`].
+    /// [`ConfigError`] if a voter is listed twice, or if there are more than
+    /// [`Membership::MAX_MEMBERS`].
     pub fn new(voters: &[NodeId]) -> Result<Self, ConfigError> {
         let count = voters.len();
         if count > MAX_MEMBERS {
@@ -206,7 +209,8 @@ impl Membership {
         MemberSet(set.0 & self.voters.0).len() >= self.majority()
     }
 
-    /// The largest value that a majority of the voters has reached. `value` returns the progress of the member in a slot.
+    /// The largest value that a majority of the voters has reached. `value` returns the progress of
+    /// the member in a slot.
     pub(crate) fn reached<T: Copy + Ord + Default>(&self, value: impl Fn(usize) -> T) -> T {
         self.reached_above(T::default(), value)
     }
@@ -232,7 +236,8 @@ impl Membership {
     ///
     /// # Errors
     ///
-    /// [`ChangeRefusal`] if the change has no effect, removes the last voter, refers to an unknown member, or exceeds the member limit.
+    /// [`ChangeRefusal`] if the change has no effect, removes the last voter, refers to an unknown
+    /// member, or exceeds the member limit.
     pub fn check(&self, change: Change) -> Result<(), ChangeRefusal> {
         let slot = self.slot_of(change.id());
         match (change, slot) {
@@ -273,7 +278,8 @@ impl Membership {
         })
     }
 
-    /// Applies the change that is stored at `entry`, and returns the slot of the affected member. An invalid change has no effect.
+    /// Applies the change that is stored at `entry`, and returns the slot of the affected member.
+    /// An invalid change has no effect.
     pub(crate) fn apply(&mut self, change: Change, entry: LogPosition) -> Option<usize> {
         self.check(change).ok()?;
         self.entry = entry;
@@ -302,8 +308,9 @@ impl Membership {
     }
 }
 
-/// A membership change. Changes affect one server at a time (thesis section 4.1), so that the majorities of two successive configurations
-/// always overlap. A change takes effect as soon as it is in the log, even before it is committed.
+/// A membership change. Changes affect one server at a time (thesis section 4.1), so that the
+/// majorities of two successive configurations always overlap. A change takes effect as soon as it
+/// is in the log, even before it is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[doc(alias = "ConfChange")]

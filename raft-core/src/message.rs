@@ -1,10 +1,13 @@
-//! The messages between nodes: the RPCs of Figure 2 as one-way messages, and the pre-vote and TimeoutNow of the thesis.
+//! The messages between nodes: the RPCs of Figure 2 as one-way messages, and the pre-vote and
+//! TimeoutNow of the thesis.
 //!
 //! They differ from Figure 2 in three ways:
 //!
 //! - There are no `candidateId` and `leaderId` fields, because the driver authenticates the sender.
-//! - Responses echo a round or nonce from their request, because datagrams may be lost, duplicated, reordered and replayed.
-//! - A heartbeat is a separate message that does not depend on the log, so that a slow disk cannot delay it.
+//! - Responses echo a round or nonce from their request, because datagrams may be lost, duplicated,
+//!   reordered and replayed.
+//! - A heartbeat is a separate message that does not depend on the log, so that a slow disk cannot
+//!   delay it.
 
 use core::time::Duration;
 
@@ -57,7 +60,8 @@ impl Message {
         }
     }
 
-    /// The sender's term. For a [`RequestPreVote`] it is the term in which the sender would campaign.
+    /// The sender's term. For a [`RequestPreVote`] it is the term in which the sender would
+    /// campaign.
     pub const fn term(&self) -> Term {
         match self {
             Message::RequestVote(m) => m.term,
@@ -113,8 +117,8 @@ pub struct RequestVote {
     pub term: Term,
     /// "Index \[and\] term of candidate's last log entry (section 5.4)."
     pub last_log: LogPosition,
-    /// Whether the previous leader asked the candidate to campaign ([`TimeoutNow`]). Leader stickiness does not
-    /// apply to such a request.
+    /// Whether the previous leader asked the candidate to campaign ([`TimeoutNow`]). Leader
+    /// stickiness does not apply to such a request.
     pub leadership_transfer: bool,
 }
 
@@ -128,7 +132,8 @@ pub struct RequestVoteResponse {
     pub vote_granted: bool,
 }
 
-/// Figure 2, AppendEntries RPC, as "heartbeat (section 5.2)". It carries no information about the log.
+/// Figure 2, AppendEntries RPC, as "heartbeat (section 5.2)". It carries no information about the
+/// log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Heartbeat {
@@ -136,8 +141,9 @@ pub struct Heartbeat {
     pub term: Term,
     /// The number of this round of heartbeats in the leader's term, from 1.
     pub round: Round,
-    /// The length of the lease that the leader obtains if a majority acknowledges this round, measured from the start of the round. A whole
-    /// number of microseconds. Zero if the leader does not use a lease, as in plain Raft.
+    /// The length of the lease that the leader obtains if a majority acknowledges this round,
+    /// measured from the start of the round. A whole number of microseconds. Zero if the leader
+    /// does not use a lease, as in plain Raft.
     #[cfg_attr(feature = "serde", serde(with = "microseconds"))]
     pub lease: Duration,
 }
@@ -152,23 +158,28 @@ pub struct HeartbeatResponse {
     pub success: bool,
     /// The round of the heartbeat.
     pub round: Round,
-    /// Whether the voter may campaign. The leader uses it only to choose the default target of a transfer.
+    /// Whether the voter may campaign. The leader uses it only to choose the default target of a
+    /// transfer.
     pub can_campaign: bool,
-    /// The follower's commit index, so that the leader can resend its own if the follower missed it. Zero without a log.
+    /// The follower's commit index, so that the leader can resend its own if the follower missed
+    /// it. Zero without a log.
     pub commit: LogIndex,
 }
 
-/// Figure 2, AppendEntries RPC, arguments: "Invoked by leader to replicate log entries (section 5.3)." The message only describes a range
-/// of entries, and the driver transports their content alongside it. A driver may drop the message, or shorten its range.
+/// Figure 2, AppendEntries RPC, arguments: "Invoked by leader to replicate log entries (section
+/// 5.3)." The message only describes a range of entries, and the driver transports their content
+/// alongside it. A driver may drop the message, or shorten its range.
 ///
-/// It may send the rest of the range in further messages only if the receiver is a member. The leader answers every response of a removed
-/// member with all remaining entries, so the traffic would multiply with each round trip.
+/// It may send the rest of the range in further messages only if the receiver is a member. The
+/// leader answers every response of a removed member with all remaining entries, so the traffic
+/// would multiply with each round trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppendEntries {
     /// "Leader's term."
     pub term: Term,
-    /// The leader's newest round of heartbeats. If the receiver has not seen this round yet, it restarts its election timeout.
+    /// The leader's newest round of heartbeats. If the receiver has not seen this round yet, it
+    /// restarts its election timeout.
     pub round: Round,
     /// The length of the leader's lease, as in a [`Heartbeat`].
     #[cfg_attr(feature = "serde", serde(with = "microseconds"))]
@@ -181,7 +192,8 @@ pub struct AppendEntries {
     pub change: Option<Change>,
     /// "Leader's commitIndex."
     pub leader_commit: LogIndex,
-    /// Whether the leader has compacted its log up to `prev_log`. A receiver that does not have this entry then needs a snapshot.
+    /// Whether the leader has compacted its log up to `prev_log`. A receiver that does not have
+    /// this entry then needs a snapshot.
     pub compacted: bool,
 }
 
@@ -198,7 +210,8 @@ impl AppendEntries {
         )
     }
 
-    /// One message with the same effect as this one followed by `next`, if there is one. Not a stable interface.
+    /// One message with the same effect as this one followed by `next`, if there is one. Not a
+    /// stable interface.
     #[doc(hidden)]
     #[inline]
     pub fn merged_with(&self, next: &AppendEntries) -> Option<AppendEntries> {
@@ -209,8 +222,8 @@ impl AppendEntries {
         if self.entries.count == 0 {
             return Some(*next);
         }
-        // The entries of a message have one term. A membership change travels alone, because in a longer message it would become an
-        // empty entry.
+        // The entries of a message have one term. A membership change travels alone, because in a
+        // longer message it would become an empty entry.
         let is_uniform =
             self.entries.term == next.entries.term && self.change.or(next.change).is_none();
         let count = self.entries.count.checked_add(next.entries.count)?;
@@ -244,22 +257,26 @@ pub struct AppendEntriesResponse {
 pub enum AppendResult {
     /// The consistency check succeeded.
     Matched {
-        /// The index up to which the follower's log is known to match the leader's. The follower may have more entries.
+        /// The index up to which the follower's log is known to match the leader's. The follower
+        /// may have more entries.
         through: LogIndex,
     },
-    /// The consistency check failed: "false if log doesn't contain an entry at prevLogIndex whose term matches prevLogTerm."
+    /// The consistency check failed: "false if log doesn't contain an entry at prevLogIndex whose
+    /// term matches prevLogTerm."
     Refused {
         /// The index of the entry that did not match.
         prev: LogIndex,
-        /// The follower's last entry at or before `prev` whose term is not greater than the leader's term at `prev`. It lets the leader
-        /// skip whole terms in its search for the last common entry.
+        /// The follower's last entry at or before `prev` whose term is not greater than the
+        /// leader's term at `prev`. It lets the leader skip whole terms in its search for the last
+        /// common entry.
         hint: LogPosition,
     },
     /// The follower is joining the cluster, and needs a snapshot before it can accept entries.
     NoBase,
 }
 
-/// A pre-vote request (thesis section 9.6), which asks whether the receiver would vote for the sender in the next term.
+/// A pre-vote request (thesis section 9.6), which asks whether the receiver would vote for the
+/// sender in the next term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RequestPreVote {
@@ -267,7 +284,8 @@ pub struct RequestPreVote {
     pub prospective_term: Term,
     /// The sender's last log entry.
     pub last_log: LogPosition,
-    /// Identifies the request. The response echoes it, so that responses to earlier requests are not counted.
+    /// Identifies the request. The response echoes it, so that responses to earlier requests are
+    /// not counted.
     pub nonce: u64,
 }
 
@@ -281,17 +299,20 @@ pub struct RequestPreVoteResponse {
     pub nonce: u64,
     /// Whether the voter would have voted for the sender.
     pub vote_granted: bool,
-    /// Whether the voter is the leader of its term. If the pre-candidate was following it in that term, it becomes its follower again.
+    /// Whether the voter is the leader of its term. If the pre-candidate was following it in that
+    /// term, it becomes its follower again.
     pub leading: bool,
 }
 
-/// Leadership transfer (thesis section 3.10): asks the receiver to start an election for the next term immediately.
+/// Leadership transfer (thesis section 3.10): asks the receiver to start an election for the next
+/// term immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct TimeoutNow {
     /// The leader's term. The receiver campaigns in exactly the next one.
     pub term: Term,
-    /// Whether all of the leader's work has stopped. If so, a receiver that wins this election can start its own work without waiting.
+    /// Whether all of the leader's work has stopped. If so, a receiver that wins this election can
+    /// start its own work without waiting.
     pub stopped: bool,
 }
 

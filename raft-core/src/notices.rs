@@ -1,15 +1,16 @@
-//! Decides which followers get a commit notice: an empty `AppendEntries` that only carries the commit index. Omitting the notices that no
-//! follower is waiting for saves messages.
+//! Decides which followers get a commit notice: an empty `AppendEntries` that only carries the
+//! commit index. Omitting the notices that no follower is waiting for saves messages.
 
 use alloc::vec::Vec;
 
 use crate::types::LogIndex;
 
-/// The commit notice policy of an `Engine`. It is not part of the Raft state: to the protocol, an omitted notice is just a lost
-/// message, which the next round repairs.
+/// The commit notice policy of an `Engine`. It is not part of the Raft state: to the protocol, an
+/// omitted notice is just a lost message, which the next round repairs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Notices {
-    /// Whether notices go only to followers that are waiting for a commit, even when the whole log is committed.
+    /// Whether notices go only to followers that are waiting for a commit, even when the whole log
+    /// is committed.
     pub(crate) on_request: bool,
     /// Indexed by slot.
     followers: Vec<Follower>,
@@ -45,7 +46,8 @@ impl Notices {
         }
     }
 
-    /// Whether the follower is still waiting for a commit, and `commit` is higher than the last index that was sent to it.
+    /// Whether the follower is still waiting for a commit, and `commit` is higher than the last
+    /// index that was sent to it.
     #[inline]
     pub(crate) fn is_awaited(&self, slot: usize, commit: LogIndex) -> bool {
         let follower = self.followers.get(slot);

@@ -1,6 +1,7 @@
 //! Updates a follower's replication progress after it rejects `AppendEntries`.
 //!
-//! Rejections may be late or duplicated, so they never lower `matched`, and never move `next` back to an acknowledged entry.
+//! Rejections may be late or duplicated, so they never lower `matched`, and never move `next` back
+//! to an acknowledged entry.
 
 use crate::action::Actions;
 use crate::log::Log;
@@ -9,11 +10,12 @@ use crate::role::{Progress, SendMode};
 use crate::types::{LogIndex, LogPosition, NodeId};
 
 impl Progress {
-    /// Moves `next` back to just after the last entry that both logs may have in common. Returns whether that entry is certain to match, in
-    /// which case the next probe can carry entries.
+    /// Moves `next` back to just after the last entry that both logs may have in common. Returns
+    /// whether that entry is certain to match, in which case the next probe can carry entries.
     ///
-    /// `went_back` is true if `next` has already moved back in this round. After one lost message the follower rejects every later message
-    /// in flight, and acting on each rejection would resend the same entries many times.
+    /// `went_back` is true if `next` has already moved back in this round. After one lost message
+    /// the follower rejects every later message in flight, and acting on each rejection would
+    /// resend the same entries many times.
     pub(crate) fn go_back(
         &mut self,
         log: &Log,
@@ -48,8 +50,8 @@ impl Progress {
         Ok(holds)
     }
 
-    /// Reports that the follower has lost entries that it had acknowledged. Every round detects the loss again, but it is reported only
-    /// once.
+    /// Reports that the follower has lost entries that it had acknowledged. Every round detects the
+    /// loss again, but it is reported only once.
     pub(crate) fn report_loss(&mut self, follower: NodeId, actions: &mut Actions) {
         if !core::mem::replace(&mut self.lost_entries, true) {
             actions.report(Report::EntriesLost { follower });

@@ -1,5 +1,5 @@
-//! The [`Raft`] type, and the rules that all handlers share: term changes, the follower's election timeout, and the common fields of a
-//! leader's messages.
+//! The [`Raft`] type, and the rules that all handlers share: term changes, the follower's election
+//! timeout, and the common fields of a leader's messages.
 
 use core::time::Duration;
 
@@ -17,22 +17,27 @@ use crate::succession;
 use crate::timers::Timers;
 use crate::types::{LogPosition, NodeId, Round, Term};
 
-/// A Raft node as a pure state machine, without a clock, a socket or a disk. [`step`](Raft::step) accepts an event and returns the actions
-/// for the driver to execute. [`Node`](crate::Node) is built on it, and adds the log, snapshots, reads and timers.
+/// A Raft node as a pure state machine, without a clock, a socket or a disk. [`step`](Raft::step)
+/// accepts an event and returns the actions for the driver to execute. [`Node`](crate::Node) is
+/// built on it, and adds the log, snapshots, reads and timers.
 ///
-/// Clone a node only for testing or model checking. Two running nodes with the same id could vote twice in a term.
+/// Clone a node only for testing or model checking. Two running nodes with the same id could vote
+/// twice in a term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Raft<R> {
     pub(crate) config: Config,
     pub(crate) state: State,
-    /// Kept outside `state`: timer numbers only grow, so a model checker would never see the same state twice.
+    /// Kept outside `state`: timer numbers only grow, so a model checker would never see the same
+    /// state twice.
     pub(crate) timers: Timers,
-    /// The random part of the follower's election timeout, once it has been drawn for the current term.
+    /// The random part of the follower's election timeout, once it has been drawn for the current
+    /// term.
     pub(crate) random_part: Option<Duration>,
     /// Whether this node waits for its turn to ask for pre-votes, and may still give it up for a
     /// rival. Like `random_part`, this affects only when timers fire.
     pub(crate) awaits_turn: bool,
-    /// How many rounds the driver currently expects a sync to take. Waits that include a sync are extended by this.
+    /// How many rounds the driver currently expects a sync to take. Waits that include a sync are
+    /// extended by this.
     pub(crate) sync_rounds: u32,
     pub(crate) rng: R,
 }
@@ -48,18 +53,20 @@ impl<R: Rng> Raft<R> {
         &self.config
     }
 
-    /// The current number of a timer, or `None` if the timer is not set. A model checker uses it to build an
-    /// [`Event::TimerFired`](crate::Event::TimerFired) at any moment. A driver uses the number in the timer action instead.
+    /// The current number of a timer, or `None` if the timer is not set. A model checker uses it to
+    /// build an [`Event::TimerFired`](crate::Event::TimerFired) at any moment. A driver uses the
+    /// number in the timer action instead.
     pub fn armed(&self, timer: Timer) -> Option<u64> {
         self.timers.armed(timer)
     }
 
-    /// Section 5.1: "If one server's current term is smaller than the other's, then it updates its current
-    /// term to the larger value. If a candidate or leader discovers that its term is out of date, it
-    /// immediately reverts to follower state."
+    /// Section 5.1: "If one server's current term is smaller than the other's, then it updates its
+    /// current term to the larger value. If a candidate or leader discovers that its term is out of
+    /// date, it immediately reverts to follower state."
     ///
-    /// A follower's timeout keeps running, because only a leader's message or a granted vote may postpone an election. A former leader
-    /// starts in `Part::LeaderAlive`, and a former candidate in `Part::LeaderLost`.
+    /// A follower's timeout keeps running, because only a leader's message or a granted vote may
+    /// postpone an election. A former leader starts in `Part::LeaderAlive`, and a former candidate
+    /// in `Part::LeaderLost`.
     pub(crate) fn learn_term(&mut self, term: Term, actions: &mut Actions) {
         self.enter_term(term, None, actions);
         match self.state.role {
@@ -68,15 +75,16 @@ impl<R: Rng> Raft<R> {
             Role::PreCandidate(_) | Role::Candidate(_) => {
                 self.become_follower(Part::LeaderLost, actions);
             }
-            // The leader counted itself in the majority for its latest round, so it must refuse votes for T like any follower. This keeps a
-            // successor from being elected within T of that round, and gives this node's work as much time to stop as when a lease expires.
+            // The leader counted itself in the majority for its latest round, so it must refuse
+            // votes for T like any follower. This keeps a successor from being elected within T of
+            // that round, and gives this node's work as much time to stop as when a lease expires.
             Role::Leader(_) => self.become_follower(Part::LeaderAlive, actions),
         }
         self.transition(TransitionReason::HigherTerm, actions);
     }
 
-    /// Moves to a higher term, together with the vote that this step casts in it, and clears all state of the old term. This is the only
-    /// place where the term changes.
+    /// Moves to a higher term, together with the vote that this step casts in it, and clears all
+    /// state of the old term. This is the only place where the term changes.
     pub(crate) fn enter_term(
         &mut self,
         term: Term,
@@ -96,8 +104,9 @@ impl<R: Rng> Raft<R> {
         actions.persist(self.state.hard);
     }
 
-    /// Emits `Leadership::Lost`, unless a leadership transfer has already done so. This must be the first action of the step, so that the
-    /// lease is given up before the driver waits for the disk.
+    /// Emits `Leadership::Lost`, unless a leadership transfer has already done so. This must be the
+    /// first action of the step, so that the lease is given up before the driver waits for the
+    /// disk.
     pub(crate) fn lose_leadership(&self, reason: LostReason, actions: &mut Actions) {
         let Role::Leader(leader) = &self.state.role else {
             return;
@@ -164,8 +173,8 @@ impl<R: Rng> Raft<R> {
         });
     }
 
-    /// The random part of a follower's timeout, drawn once per term. If it were redrawn after each missed heartbeat, the shortest of many
-    /// draws would decide when the leader is challenged.
+    /// The random part of a follower's timeout, drawn once per term. If it were redrawn after each
+    /// missed heartbeat, the shortest of many draws would decide when the leader is challenged.
     fn random_part(&mut self) -> Duration {
         if let Some(drawn) = self.random_part {
             return drawn;
@@ -175,8 +184,8 @@ impl<R: Rng> Raft<R> {
         drawn
     }
 
-    /// Draws a uniformly random duration from the part of [0, T) that the node's election priority selects. The random generator affects
-    /// only these durations and the first pre-vote nonce.
+    /// Draws a uniformly random duration from the part of [0, T) that the node's election priority
+    /// selects. The random generator affects only these durations and the first pre-vote nonce.
     pub(crate) fn draw(&mut self) -> Duration {
         // T has fewer than 2^47 nanoseconds, and there are at most 64 ranges.
         let range = u64::try_from(self.config.election_timeout.as_nanos()).unwrap_or(u64::MAX);
@@ -187,14 +196,16 @@ impl<R: Rng> Raft<R> {
         Duration::from_nanos(nanos)
     }
 
-    /// Whether this node follows `leader` in `term` and still presumes it alive. Its heartbeats then need no further checks.
+    /// Whether this node follows `leader` in `term` and still presumes it alive. Its heartbeats
+    /// then need no further checks.
     #[inline]
     pub(crate) fn follows(&self, leader: NodeId, term: Term) -> bool {
         let state = &self.state;
         term == state.hard.current_term && state.leader == Some(leader) && state.in_part_one()
     }
 
-    /// The round that started one election timeout ago. A member that has acknowledged it is probably alive.
+    /// The round that started one election timeout ago. A member that has acknowledged it is
+    /// probably alive.
     pub(crate) fn recent_round(&self) -> Round {
         let timeout = u64::from(self.config.rounds_in_timeout);
         Round(self.state.round.0.saturating_sub(timeout).max(1))

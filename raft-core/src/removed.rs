@@ -1,7 +1,7 @@
 //! Notifies a removed member of its removal.
 //!
-//! A leader stops replicating to a member as soon as it appends the entry that removes it. Without a notification, that member would never
-//! see the entry and would request votes forever.
+//! A leader stops replicating to a member as soon as it appends the entry that removes it. Without
+//! a notification, that member would never see the entry and would request votes forever.
 
 use rand_core::Rng;
 
@@ -13,8 +13,9 @@ use crate::report::DropReason;
 use crate::role::Role;
 use crate::types::{LogIndex, NodeId};
 
-/// Sends a removed member the entry that removes it, once that entry is committed. If it were sent earlier, the removed member could hold
-/// the only surviving copy. Its longer log would then make it refuse its vote to a candidate that needs it.
+/// Sends a removed member the entry that removes it, once that entry is committed. If it were sent
+/// earlier, the removed member could hold the only surviving copy. Its longer log would then make
+/// it refuse its vote to a candidate that needs it.
 pub(crate) fn removal_committed(raft: &Raft<impl Rng>, actions: &mut Actions) {
     let Some(log) = &raft.state.log else {
         return;
@@ -25,8 +26,9 @@ pub(crate) fn removal_committed(raft: &Raft<impl Rng>, actions: &mut Actions) {
     }
 }
 
-/// Handles a response from a node that is not a member. A member that missed its removal keeps requesting pre-votes, and the leader sends
-/// it a heartbeat in return. The response shows how much of the log it has, so the leader needs no state for removed members.
+/// Handles a response from a node that is not a member. A member that missed its removal keeps
+/// requesting pre-votes, and the leader sends it a heartbeat in return. The response shows how much
+/// of the log it has, so the leader needs no state for removed members.
 pub(crate) fn on_response_from_non_member(
     raft: &Raft<impl Rng>,
     from: NodeId,
@@ -52,8 +54,8 @@ pub(crate) fn on_response_from_non_member(
     Ok(())
 }
 
-/// Sends a removed member the committed entries after `known`, or offers it a snapshot if they have been compacted. Does nothing if its log
-/// already contains its removal.
+/// Sends a removed member the committed entries after `known`, or offers it a snapshot if they have
+/// been compacted. Does nothing if its log already contains its removal.
 fn notify_removed(raft: &Raft<impl Rng>, to: NodeId, known: LogIndex, actions: &mut Actions) {
     let (Some(log), Role::Leader(_)) = (&raft.state.log, &raft.state.role) else {
         return;

@@ -1,8 +1,8 @@
-//! The leader's side of log replication: sections 5.3 and 5.4. The core decides which ranges of the log to send, and the driver transports
-//! their content.
+//! The leader's side of log replication: sections 5.3 and 5.4. The core decides which ranges of the
+//! log to send, and the driver transports their content.
 //!
-//! Entries are pipelined, with at most `Options::window` of them unacknowledged per follower. There are no retransmission timers: each
-//! round of heartbeats probes the followers that lag.
+//! Entries are pipelined, with at most `Options::window` of them unacknowledged per follower. There
+//! are no retransmission timers: each round of heartbeats probes the followers that lag.
 
 use alloc::boxed::Box;
 
@@ -18,12 +18,12 @@ use crate::role::{Progress, Replication, Role, SendMode};
 use crate::types::{LogIndex, NodeId, Round};
 use crate::{commit, transfer};
 
-/// A message holds entries of only one term, so catching up over many short terms takes many messages. This bounds the output of one step,
-/// and later responses trigger the rest.
+/// A message holds entries of only one term, so catching up over many short terms takes many
+/// messages. This bounds the output of one step, and later responses trigger the rest.
 const MAX_MESSAGES_PER_STEP: usize = 8;
 
-/// A new leader appends an entry at once. Section 8: "Raft handles this by having each leader commit a blank no-op entry
-/// into the log at the start of its term."
+/// A new leader appends an entry at once. Section 8: "Raft handles this by having each leader
+/// commit a blank no-op entry into the log at the start of its term."
 ///
 /// This entry also serves as the first probe of each follower's log.
 pub(crate) fn begin_replication(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
@@ -46,7 +46,8 @@ pub(crate) fn begin_replication(raft: &mut Raft<impl Rng>, actions: &mut Actions
         marked_at: raft.state.round,
         pending_transfer: None,
     }));
-    // This fails only if the log has run out of indexes, in which case the leader can commit nothing anyway.
+    // This fails only if the log has run out of indexes, in which case the leader can commit
+    // nothing anyway.
     let _ = lead_entries(raft, 1, None, actions);
 }
 
@@ -80,7 +81,8 @@ pub(crate) fn proposal_refusal(raft: &Raft<impl Rng>) -> Option<ProposalRefusal>
     }
 }
 
-/// Appends entries to the leader's log and sends them, so that the leader and its followers write in parallel.
+/// Appends entries to the leader's log and sends them, so that the leader and its followers write
+/// in parallel.
 pub(crate) fn lead_entries(
     raft: &mut Raft<impl Rng>,
     count: u32,
@@ -139,17 +141,17 @@ pub(crate) fn lead_entries(
     if !actions.writes_first() {
         actions.log(append);
     }
-    // No follower has the new entries yet. So the commit index can advance only if the leader alone is a majority, or if the membership has
-    // just changed.
+    // No follower has the new entries yet. So the commit index can advance only if the leader alone
+    // is a majority, or if the membership has just changed.
     if change.is_some() || raft.state.membership.majority() == 1 {
         commit::advance_commit(raft, actions);
     }
     Ok(())
 }
 
-/// Tries to add `count` entries to the proposal of the latest step, which succeeds if they fit into the followers' windows and `agrees`
-/// returns true. The resulting state is the same as after a second proposal. The caller must extend that step's write and messages to
-/// match.
+/// Tries to add `count` entries to the proposal of the latest step, which succeeds if they fit into
+/// the followers' windows and `agrees` returns true. The resulting state is the same as after a
+/// second proposal. The caller must extend that step's write and messages to match.
 #[inline]
 pub(crate) fn extend_proposal(
     raft: &mut Raft<impl Rng>,
@@ -184,7 +186,8 @@ pub(crate) fn extend_proposal(
     true
 }
 
-/// Sends new entries to the followers that have been sent all earlier ones and whose window allows it. Returns the remaining followers.
+/// Sends new entries to the followers that have been sent all earlier ones and whose window allows
+/// it. Returns the remaining followers.
 #[inline]
 fn send_new(
     raft: &mut Raft<impl Rng>,
@@ -216,9 +219,10 @@ fn send_new(
     others
 }
 
-/// Whether a learner must wait for entries, because this leader has not committed one of its own term yet, or because its demotion is not
-/// committed. Otherwise the learner could end up with the newest surviving log. It would then refuse its vote to a voter that still counts
-/// it as a voter, and as a learner it would not campaign itself.
+/// Whether a learner must wait for entries, because this leader has not committed one of its own
+/// term yet, or because its demotion is not committed. Otherwise the learner could end up with the
+/// newest surviving log. It would then refuse its vote to a voter that still counts it as a voter,
+/// and as a learner it would not campaign itself.
 fn is_held_back(raft: &Raft<impl Rng>, slot: usize) -> bool {
     let state = &raft.state;
     let (Role::Leader(leader), false) = (&state.role, state.membership.is_voter(slot)) else {
@@ -240,8 +244,9 @@ pub(crate) fn release_learners(raft: &mut Raft<impl Rng>, actions: &mut Actions)
     }
 }
 
-/// Sends the entries that the follower has not been sent yet, as far as its window allows. Figure 2: "If last log index >= nextIndex for a
-/// follower: send AppendEntries RPC with log entries starting at nextIndex."
+/// Sends the entries that the follower has not been sent yet, as far as its window allows. Figure
+/// 2: "If last log index >= nextIndex for a follower: send AppendEntries RPC with log entries
+/// starting at nextIndex."
 #[inline(never)]
 fn replicate(raft: &mut Raft<impl Rng>, slot: usize, actions: &mut Actions) {
     if is_held_back(raft, slot) {
@@ -281,7 +286,8 @@ fn replicate(raft: &mut Raft<impl Rng>, slot: usize, actions: &mut Actions) {
     }
 }
 
-/// Asks a follower whether it has the entry before `next`. If `with_entries` is set, the probe also carries the entries that follow.
+/// Asks a follower whether it has the entry before `next`. If `with_entries` is set, the probe also
+/// carries the entries that follow.
 fn probe(raft: &mut Raft<impl Rng>, slot: usize, with_entries: bool, actions: &mut Actions) {
     let with_entries = with_entries && !is_held_back(raft, slot);
     let mut message = raft.append_entries();
@@ -307,8 +313,8 @@ fn probe(raft: &mut Raft<impl Rng>, slot: usize, with_entries: bool, actions: &m
     actions.send_entries(slot, to, message);
 }
 
-/// Probes each follower that has not acknowledged the whole log or does not know the commit index. This runs in every round, so a lost
-/// message delays replication by one heartbeat interval.
+/// Probes each follower that has not acknowledged the whole log or does not know the commit index.
+/// This runs in every round, so a lost message delays replication by one heartbeat interval.
 pub(crate) fn repair(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let Some(log) = &raft.state.log else {
         return;
@@ -330,8 +336,8 @@ pub(crate) fn repair(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     }
 }
 
-/// Figure 2, leaders: "If successful: update nextIndex and matchIndex for follower. If AppendEntries fails because of
-/// log inconsistency: decrement nextIndex and retry."
+/// Figure 2, leaders: "If successful: update nextIndex and matchIndex for follower. If
+/// AppendEntries fails because of log inconsistency: decrement nextIndex and retry."
 pub(crate) fn on_append_entries_response(
     raft: &mut Raft<impl Rng>,
     from: NodeId,
@@ -416,7 +422,8 @@ pub(crate) fn forget_progress(raft: &mut Raft<impl Rng>, follower: NodeId) {
     }
 }
 
-/// Initializes the leader's state for a newly added learner, and stops streaming to a demoted voter, which is [held back](is_held_back).
+/// Initializes the leader's state for a newly added learner, and stops streaming to a demoted
+/// voter, which is [held back](is_held_back).
 #[cold]
 fn change_followers(raft: &mut Raft<impl Rng>, change: Change, actions: &mut Actions) {
     let members = &raft.state.membership;
@@ -436,7 +443,8 @@ fn change_followers(raft: &mut Raft<impl Rng>, change: Change, actions: &mut Act
     let Change::AddLearner(_) = change else {
         return;
     };
-    // The slot may have belonged to a removed member, whose acknowledgements must not count for the new one.
+    // The slot may have belonged to a removed member, whose acknowledgements must not count for the
+    // new one.
     if let Some(notices) = &mut actions.notices {
         notices.reset(slot);
     }

@@ -1,4 +1,5 @@
-//! Structured reports for logs and metrics: every role change, refusal and dropped message, with its reason.
+//! Structured reports for logs and metrics: every role change, refusal and dropped message, with
+//! its reason.
 
 use crate::message::MessageKind;
 use crate::role::RoleKind;
@@ -9,8 +10,9 @@ pub use crate::membership::ChangeRefusal;
 
 /// An event that a driver may count or log. A driver may ignore all reports.
 ///
-/// A report is the only sign that an [`Event::TransferLeadership`](crate::Event::TransferLeadership) was refused. To check in advance, call
-/// [`Raft::transfer_target`](crate::Raft::transfer_target).
+/// A report is the only sign that an
+/// [`Event::TransferLeadership`](crate::Event::TransferLeadership) was refused. To check in
+/// advance, call [`Raft::transfer_target`](crate::Raft::transfer_target).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Report {
@@ -43,7 +45,8 @@ pub enum Report {
         /// The reason.
         reason: RefusalReason,
     },
-    /// This pre-candidate granted a rival's pre-vote, and backs off for a random time to avoid a split vote.
+    /// This pre-candidate granted a rival's pre-vote, and backs off for a random time to avoid a
+    /// split vote.
     StoodBack {
         /// The rival.
         rival: NodeId,
@@ -70,8 +73,8 @@ pub enum Report {
         /// The reason.
         reason: TransferRefusal,
     },
-    /// The leader's lease is too long for this node's election timeout. The node follows the leader but does not respond to its heartbeats.
-    /// Give both nodes the same configuration.
+    /// The leader's lease is too long for this node's election timeout. The node follows the leader
+    /// but does not respond to its heartbeats. Give both nodes the same configuration.
     LeaseTooLong {
         /// The leader.
         leader: NodeId,
@@ -86,9 +89,10 @@ pub enum Report {
         /// The reason.
         reason: ChangeRefusal,
     },
-    /// A follower has lost entries that it had acknowledged. Its disk is damaged, or it was restored from an old copy. It may
-    /// have forgotten votes, too. Remove it, and add it again with an empty disk and a new id. A [`Node`](crate::Node) sends it the entries
-    /// again meanwhile, with [`Event::ForgetProgress`](crate::Event::ForgetProgress).
+    /// A follower has lost entries that it had acknowledged. Its disk is damaged, or it was
+    /// restored from an old copy. It may have forgotten votes, too. Remove it, and add it again
+    /// with an empty disk and a new id. A [`Node`](crate::Node) sends it the entries again
+    /// meanwhile, with [`Event::ForgetProgress`](crate::Event::ForgetProgress).
     EntriesLost {
         /// The follower.
         follower: NodeId,

@@ -18,8 +18,8 @@ pub enum Role {
     PreCandidate(PreCandidate),
     /// The node asks for votes.
     Candidate(Candidate),
-    /// The node won the election of its term. Another node may already be the leader of a later term: only a valid [`Lease`](crate::Lease)
-    /// rules that out.
+    /// The node won the election of its term. Another node may already be the leader of a later
+    /// term: only a valid [`Lease`](crate::Lease) rules that out.
     Leader(Leader),
 }
 
@@ -54,18 +54,19 @@ in_words! {
     }
 }
 
-/// The two consecutive parts of a follower's election timeout. Together they last for between T and 2T, where T is
-/// [`Options::election_timeout`](crate::Options::election_timeout).
+/// The two consecutive parts of a follower's election timeout. Together they last for between T and
+/// 2T, where T is [`Options::election_timeout`](crate::Options::election_timeout).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[doc(alias = "stickiness")]
 pub enum Part {
-    /// Part one, which lasts T. The leader may be alive, so the node refuses votes and pre-votes (leader stickiness). By acknowledging a
-    /// heartbeat, a follower promises to do so, and the leader's lease depends on that promise.
+    /// Part one, which lasts T. The leader may be alive, so the node refuses votes and pre-votes
+    /// (leader stickiness). By acknowledging a heartbeat, a follower promises to do so, and the
+    /// leader's lease depends on that promise.
     LeaderAlive,
     /// Part two. The leader is presumed lost, so the node grants votes, and it campaigns when this
-    /// part expires. It lasts until the node's turn if it knew the leader, and otherwise for a random
-    /// time in [0, T). Plain Raft has only this part, with a random length in [T, 2T).
+    /// part expires. It lasts until the node's turn if it knew the leader, and otherwise for a
+    /// random time in [0, T). Plain Raft has only this part, with a random length in [T, 2T).
     LeaderLost,
 }
 
@@ -85,7 +86,8 @@ pub struct Follower {
 pub struct PreCandidate {
     /// The voters that would vote for this node, including itself.
     pub granted: MemberSet,
-    /// Whether the node has backed off in favour of a rival pre-candidate. It does so at most once per pre-candidacy.
+    /// Whether the node has backed off in favour of a rival pre-candidate. It does so at most once
+    /// per pre-candidacy.
     pub stood_back: bool,
 }
 
@@ -118,23 +120,29 @@ pub enum Cause {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Leader {
-    /// The newest round that each member has acknowledged, indexed by its slot in the [`Membership`](crate::Membership). The leader's own
-    /// element is the newest round that it has started.
+    /// The newest round that each member has acknowledged, indexed by its slot in the
+    /// [`Membership`](crate::Membership). The leader's own element is the newest round that it has
+    /// started.
     pub answered: Box<[Round]>,
     /// The newest round that a majority has acknowledged.
     pub confirmed: Round,
-    /// The newest round when the check-quorum timer was last restarted. Only the confirmation of a later round restarts the timer again,
-    /// because responses to earlier rounds may have been delayed for any length of time.
+    /// The newest round when the check-quorum timer was last restarted. Only the confirmation of a
+    /// later round restarts the timer again, because responses to earlier rounds may have been
+    /// delayed for any length of time.
     pub armed_at: Round,
-    /// The slot of the voter that responded last and may campaign: the default target of a leadership transfer. Always `None` with a log,
-    /// where the replication progress selects the target.
+    /// The slot of the voter that responded last and may campaign: the default target of a
+    /// leadership transfer. Always `None` with a log, where the replication progress selects the
+    /// target.
     pub last_to_answer: Option<u8>,
-    /// The leader's own slot. It cannot change, because members keep their slots and a leader does not remove itself.
+    /// The leader's own slot. It cannot change, because members keep their slots and a leader does
+    /// not remove itself.
     pub(crate) own: u8,
-    /// Whether the leader uses a lease. A witness or paused node that [stands in](crate::state::State::stands_in) does not, so that the
-    /// application starts no leader work on it.
+    /// Whether the leader uses a lease. A witness or paused node that [stands
+    /// in](crate::state::State::stands_in) does not, so that the application starts no leader work
+    /// on it.
     pub takes_lease: bool,
-    /// The leadership transfer in progress. Once it has started, the leader steps down even if no successor is elected.
+    /// The leadership transfer in progress. Once it has started, the leader steps down even if no
+    /// successor is elected.
     pub transfer: Option<Transfer>,
     /// The replication state of all members. `None` without a log.
     pub replication: Option<Box<Replication>>,
@@ -145,24 +153,26 @@ pub struct Leader {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Replication {
-    /// Indexed by slot in the [`Membership`](crate::Membership). The leader's own `matched` is the end of its log.
+    /// Indexed by slot in the [`Membership`](crate::Membership). The leader's own `matched` is the
+    /// end of its log.
     pub progress: SmallVec<Progress, 3>,
-    /// The index of the no-op entry that starts the leader's term. Until it is committed, the leader serves no reads and accepts no
-    /// membership changes.
+    /// The index of the no-op entry that starts the leader's term. Until it is committed, the
+    /// leader serves no reads and accepts no membership changes.
     pub first: LogIndex,
-    /// The round since which uncommitted entries have waited without `AppendEntries` responses from a majority. If this lasts too long, the
-    /// leader steps down.
+    /// The round since which uncommitted entries have waited without `AppendEntries` responses from
+    /// a majority. If this lasts too long, the leader steps down.
     pub silent_since: Round,
     /// The members that have responded to `AppendEntries` since `silent_since`.
     pub heard: MemberSet,
     /// The followers whose `next` has moved back in the current round.
     pub went_back: MemberSet,
-    /// Two samples of the leader's last index: the first is between T and 2T old, and the second at most T. A learner that has reached the
-    /// first sample has caught up.
+    /// Two samples of the leader's last index: the first is between T and 2T old, and the second at
+    /// most T. A learner that has reached the first sample has caught up.
     pub marks: [LogIndex; 2],
     /// The round in which the second sample in `marks` was taken.
     pub marked_at: Round,
-    /// A leadership transfer that is waiting for its target to catch up, and the round in which it times out.
+    /// A leadership transfer that is waiting for its target to catch up, and the round in which it
+    /// times out.
     pub pending_transfer: Option<(Transfer, Round)>,
 }
 
@@ -182,9 +192,9 @@ impl Leader {
         self.transfer.is_some() || pending.is_some()
     }
 
-    /// Whether the member in this slot has the entries that the leader had an election timeout ago (thesis section 4.2.1), and has
-    /// acknowledged the round `since` or a later one. The second condition is needed because, in an idle cluster, a dead member also has
-    /// the whole log.
+    /// Whether the member in this slot has the entries that the leader had an election timeout ago
+    /// (thesis section 4.2.1), and has acknowledged the round `since` or a later one. The second
+    /// condition is needed because, in an idle cluster, a dead member also has the whole log.
     pub(crate) fn has_caught_up(&self, slot: Option<usize>, since: Round) -> bool {
         let (Some(slot), Some(replication)) = (slot, &self.replication) else {
             return false;
@@ -204,7 +214,8 @@ impl Replication {
         self.heard = MemberSet::default();
     }
 
-    /// Starts tracking a new member. Its first probe carries the entry at `index`, which is the change that adds it.
+    /// Starts tracking a new member. Its first probe carries the entry at `index`, which is the
+    /// change that adds it.
     pub(crate) fn add_follower(&mut self, slot: usize, index: LogIndex) {
         let progress = Progress::new(index);
         match self.progress.get_mut(slot) {
@@ -219,8 +230,8 @@ impl Replication {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Progress {
-    /// Figure 2's matchIndex: "index of highest log entry known to be replicated on server (initialized to 0, increases
-    /// monotonically)".
+    /// Figure 2's matchIndex: "index of highest log entry known to be replicated on server
+    /// (initialized to 0, increases monotonically)".
     pub matched: LogIndex,
     /// Figure 2's nextIndex: "index of the next log entry to send to that server".
     pub next: LogIndex,
@@ -232,7 +243,8 @@ pub struct Progress {
     pub knows_commit: bool,
     /// Whether the follower may campaign.
     pub can_campaign: bool,
-    /// Whether the follower has lost entries that it had acknowledged. This leader does not resend them, but the next one will.
+    /// Whether the follower has lost entries that it had acknowledged. This leader does not resend
+    /// them, but the next one will.
     pub lost_entries: bool,
 }
 
@@ -242,8 +254,8 @@ impl Progress {
         !self.lost_entries && self.mode != SendMode::Snapshot
     }
 
-    /// Whether the entries up to `last` are in flight or acknowledged. If not, the follower needs no commit notice, because the remaining
-    /// entries will carry the commit index.
+    /// Whether the entries up to `last` are in flight or acknowledged. If not, the follower needs
+    /// no commit notice, because the remaining entries will carry the commit index.
     #[inline]
     pub(crate) fn was_sent(&self, last: LogIndex) -> bool {
         self.mode == SendMode::Stream && self.next > last
@@ -267,11 +279,13 @@ impl Progress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum SendMode {
-    /// The leader is searching for the last entry that both logs have in common, and sends only probes.
+    /// The leader is searching for the last entry that both logs have in common, and sends only
+    /// probes.
     Probe,
     /// The logs match, so the leader sends new entries without waiting for acknowledgements.
     Stream,
-    /// The follower needs entries that the leader has compacted. The leader offers it a snapshot in each round.
+    /// The follower needs entries that the leader has compacted. The leader offers it a snapshot in
+    /// each round.
     Snapshot,
 }
 

@@ -1,8 +1,9 @@
 //! Heartbeats, check-quorum and lease renewal.
 //!
-//! The leader numbers each broadcast of heartbeats (a round), and responses echo the number. A response therefore proves that the follower
-//! recognized the leader at some time after that round started, however long the network delayed it. Leases, check-quorum and linearizable
-//! reads all depend on this.
+//! The leader numbers each broadcast of heartbeats (a round), and responses echo the number. A
+//! response therefore proves that the follower recognized the leader at some time after that round
+//! started, however long the network delayed it. Leases, check-quorum and linearizable reads all
+//! depend on this.
 
 use rand_core::Rng;
 
@@ -16,8 +17,8 @@ use crate::role::{Part, Role, RoleKind, SendMode};
 use crate::types::{NodeId, Round, Term};
 use crate::{commit, replication, succession, transfer};
 
-/// Figure 2, leaders: "send initial empty AppendEntries RPCs (heartbeat) to each server; repeat during
-/// idle periods to prevent election timeouts (section 5.2)."
+/// Figure 2, leaders: "send initial empty AppendEntries RPCs (heartbeat) to each server; repeat
+/// during idle periods to prevent election timeouts (section 5.2)."
 pub(crate) fn begin_round(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     if commit::log_stalled(raft) {
         commit::step_down_stalled(raft, actions);
@@ -47,8 +48,8 @@ pub(crate) fn begin_round(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
 
 /// Handles a heartbeat from the leader that this node already follows.
 ///
-/// Only a new round restarts the election timeout. Otherwise duplicated or replayed heartbeats could keep the followers of a dead leader
-/// from campaigning.
+/// Only a new round restarts the election timeout. Otherwise duplicated or replayed heartbeats
+/// could keep the followers of a dead leader from campaigning.
 #[inline(always)]
 pub(crate) fn on_heartbeat(
     raft: &mut Raft<impl Rng>,
@@ -69,8 +70,9 @@ pub(crate) fn on_heartbeat(
     follow(raft, from, request, actions);
 }
 
-/// Handles a heartbeat whose round is not new. With a log, an `AppendEntries` of this round or a later one may have overtaken it. The
-/// heartbeat still gets a response, because the response to the entries may be waiting for a slow disk.
+/// Handles a heartbeat whose round is not new. With a log, an `AppendEntries` of this round or a
+/// later one may have overtaken it. The heartbeat still gets a response, because the response to
+/// the entries may be waiting for a slow disk.
 #[cold]
 fn on_old_heartbeat(
     raft: &mut Raft<impl Rng>,
@@ -103,10 +105,11 @@ pub(crate) fn on_first_heartbeat(
     Ok(())
 }
 
-/// Section 5.2: "If the leader's term is at least as large as the candidate's current term, then the candidate
-/// recognizes the leader as legitimate and returns to follower state."
+/// Section 5.2: "If the leader's term is at least as large as the candidate's current term, then
+/// the candidate recognizes the leader as legitimate and returns to follower state."
 ///
-/// Returns whether the round is new. An old round changes nothing. `term` is not below the current term.
+/// Returns whether the round is new. An old round changes nothing. `term` is not below the current
+/// term.
 pub(crate) fn accept_leader(
     raft: &mut Raft<impl Rng>,
     from: NodeId,
@@ -123,7 +126,8 @@ pub(crate) fn accept_leader(
         if second || current_term == Term(0) {
             return Err(DropReason::Impossible);
         }
-        // The newest round is tracked per term, so a change of role does not make an old heartbeat valid again.
+        // The newest round is tracked per term, so a change of role does not make an old heartbeat
+        // valid again.
         if round <= raft.state.round {
             return Ok(false);
         }
@@ -143,7 +147,8 @@ pub(crate) fn accept_leader(
     Ok(true)
 }
 
-/// Acknowledges a heartbeat. This is a promise not to vote for T, so the node stays silent if the leader's lease would outlast that.
+/// Acknowledges a heartbeat. This is a promise not to vote for T, so the node stays silent if the
+/// leader's lease would outlast that.
 #[inline(always)]
 fn follow(raft: &mut Raft<impl Rng>, leader: NodeId, request: &Heartbeat, actions: &mut Actions) {
     if raft.promise(request.lease) {
@@ -172,8 +177,8 @@ fn respond_to_heartbeat(
     actions.send(leader, Message::HeartbeatResponse(response));
 }
 
-/// A response counts only for the round that it echoes, so delayed responses cannot make an isolated leader believe that it still has a
-/// quorum.
+/// A response counts only for the round that it echoes, so delayed responses cannot make an
+/// isolated leader believe that it still has a quorum.
 #[inline]
 pub(crate) fn on_heartbeat_response(
     raft: &mut Raft<impl Rng>,
@@ -207,11 +212,13 @@ pub(crate) fn on_heartbeat_response(
         let Some(progress) = replication.progress.get_mut(voter) else {
             return Err(DropReason::Stale);
         };
-        // Recomputed on every response, because a follower may forget its commit index when it restarts.
+        // Recomputed on every response, because a follower may forget its commit index when it
+        // restarts.
         progress.knows_commit = response.commit >= log.commit;
         progress.can_campaign = response.can_campaign;
         if progress.mode == SendMode::Snapshot {
-            // A follower acknowledges no entries while it receives a snapshot, so its heartbeat responses count for stall detection.
+            // A follower acknowledges no entries while it receives a snapshot, so its heartbeat
+            // responses count for stall detection.
             replication.heard = replication.heard.with(voter);
         }
     } else if response.can_campaign {
@@ -223,8 +230,9 @@ pub(crate) fn on_heartbeat_response(
     Ok(())
 }
 
-/// Reports the newest round that a majority has acknowledged, which renews the lease. Plain Raft confirms no rounds, because its followers
-/// do not promise to withhold their votes. Nor does a leader that has given up its lease for a transfer.
+/// Reports the newest round that a majority has acknowledged, which renews the lease. Plain Raft
+/// confirms no rounds, because its followers do not promise to withhold their votes. Nor does a
+/// leader that has given up its lease for a transfer.
 fn confirm_rounds(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let config = &raft.config;
     let Role::Leader(leader) = &mut raft.state.role else {
@@ -244,8 +252,8 @@ fn confirm_rounds(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     if leader.takes_lease {
         actions.push(Action::Leadership(Leadership::Confirmed { term, round }));
     }
-    // Only a round that started after the check-quorum timer was last restarted proves recent contact. Late responses to older rounds must
-    // not keep this leader in office.
+    // Only a round that started after the check-quorum timer was last restarted proves recent
+    // contact. Late responses to older rounds must not keep this leader in office.
     if round > leader.armed_at {
         leader.armed_at = raft.state.round;
         let window = config.quorum_window();
@@ -253,7 +261,8 @@ fn confirm_rounds(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     }
 }
 
-/// Samples the end of the log for the catch-up check, and advances leadership transfers that are waiting for their target.
+/// Samples the end of the log for the catch-up check, and advances leadership transfers that are
+/// waiting for their target.
 fn round_begun(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let round = raft.state.round;
     let catch_up_rounds = raft.catch_up_rounds();

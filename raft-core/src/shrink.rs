@@ -1,4 +1,5 @@
-//! Gives back the memory that a burst has left in a queue. It would otherwise add up over the nodes of a process.
+//! Gives back the memory that a burst has left in a queue. It would otherwise add up over the nodes
+//! of a process.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

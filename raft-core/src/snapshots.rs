@@ -1,7 +1,7 @@
 //! Log compaction and snapshot installation (section 7).
 //!
-//! The driver creates and transfers snapshots. The core only tracks their positions, and ensures that installing one never discards a
-//! committed entry that it does not cover.
+//! The driver creates and transfers snapshots. The core only tracks their positions, and ensures
+//! that installing one never discards a committed entry that it does not cover.
 
 use rand_core::Rng;
 
@@ -13,7 +13,8 @@ use crate::report::TransitionReason;
 use crate::role::{Part, Role};
 use crate::types::{LogIndex, LogPosition};
 
-/// Drops the metadata of entries that the driver is about to delete. Followers that still need them are offered a snapshot.
+/// Drops the metadata of entries that the driver is about to delete. Followers that still need them
+/// are offered a snapshot.
 pub(crate) fn compact(raft: &mut Raft<impl Rng>, through: LogIndex) {
     let Some(log) = &mut raft.state.log else {
         return;
@@ -31,8 +32,8 @@ pub(crate) fn compact(raft: &mut Raft<impl Rng>, through: LogIndex) {
     }
 }
 
-/// Handles a received snapshot. It is ignored if its last entry is already committed here, only advances the commit index if the log
-/// contains that entry, and otherwise replaces the log.
+/// Handles a received snapshot. It is ignored if its last entry is already committed here, only
+/// advances the commit index if the log contains that entry, and otherwise replaces the log.
 pub(crate) fn snapshot_received(
     raft: &mut Raft<impl Rng>,
     position: LogPosition,

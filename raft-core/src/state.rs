@@ -14,8 +14,8 @@ pub use crate::role::{
 };
 pub use crate::stored_log::RestoreError;
 
-/// The state of a node: everything that determines its next actions, except for the random lengths of its timers. A model checker can
-/// store, compare and hash it.
+/// The state of a node: everything that determines its next actions, except for the random lengths
+/// of its timers. A model checker can store, compare and hash it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct State {
@@ -28,13 +28,14 @@ pub struct State {
     pub(crate) foreign_tail: LogPosition,
     /// The leader of the current term. A change of role does not clear it.
     pub(crate) leader: Option<NodeId>,
-    /// The newest round of the current term that this node has started as the leader or has received.
+    /// The newest round of the current term that this node has started as the leader or has
+    /// received.
     pub(crate) round: Round,
     pub(crate) pre_vote_nonce: u64,
     pub(crate) role: Role,
     pub(crate) paused: bool,
-    /// Whether this node takes no lease, and is certain that it has acknowledged none in the current
-    /// term. It cannot know that for the term in which it was restored.
+    /// Whether this node takes no lease, and is certain that it has acknowledged none in the
+    /// current term. It cannot know that for the term in which it was restored.
     pub(crate) is_unleased: bool,
 }
 
@@ -54,8 +55,8 @@ impl State {
         self.hard.voted_for
     }
 
-    /// The current membership. A change takes effect as soon as it is in the log, even before it is committed. The membership is empty on a
-    /// node that has not joined its cluster yet.
+    /// The current membership. A change takes effect as soon as it is in the log, even before it is
+    /// committed. The membership is empty on a node that has not joined its cluster yet.
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
@@ -68,8 +69,8 @@ impl State {
             .map_or(self.foreign_tail, |log| log.last())
     }
 
-    /// The membership as of an entry, or `None` if the log does not hold the entry. A driver stores it with a snapshot that ends at this
-    /// entry, and with a log that starts after it.
+    /// The membership as of an entry, or `None` if the log does not hold the entry. A driver stores
+    /// it with a snapshot that ends at this entry, and with a log that starts after it.
     pub fn members_at(&self, index: LogIndex) -> Option<&Membership> {
         self.log.as_ref()?.members_at(index, &self.membership)
     }
@@ -100,9 +101,9 @@ impl State {
         self.pre_vote_nonce
     }
 
-    /// The current role. Do not use it to decide whether this node may act as the leader: the state is ahead of the
-    /// disk, and a partitioned leader still reports `Leader` after another was elected. Use a valid
-    /// [`Lease`](crate::Lease).
+    /// The current role. Do not use it to decide whether this node may act as the leader: the state
+    /// is ahead of the disk, and a partitioned leader still reports `Leader` after another was
+    /// elected. Use a valid [`Lease`](crate::Lease).
     pub fn role(&self) -> &Role {
         &self.role
     }
@@ -112,9 +113,9 @@ impl State {
         self.paused
     }
 
-    /// Whether this node campaigns although it is a witness or paused, because no other voter seems able to win. For example, it may hold
-    /// the only surviving copy of a committed entry. As leader it uses no lease, and transfers leadership as soon as another voter has
-    /// caught up.
+    /// Whether this node campaigns although it is a witness or paused, because no other voter seems
+    /// able to win. For example, it may hold the only surviving copy of a committed entry. As
+    /// leader it uses no lease, and transfers leadership as soon as another voter has caught up.
     pub fn stands_in(&self) -> bool {
         self.log.as_ref().is_some_and(|log| log.stands_in)
     }
@@ -130,7 +131,8 @@ impl State {
         self.is_unleased
     }
 
-    /// Whether this node is in the first [`Part`] of its election timeout, in which it refuses votes because the leader may be alive.
+    /// Whether this node is in the first [`Part`] of its election timeout, in which it refuses
+    /// votes because the leader may be alive.
     pub fn in_part_one(&self) -> bool {
         matches!(&self.role, Role::Follower(follower) if follower.part == Part::LeaderAlive)
     }

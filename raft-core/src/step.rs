@@ -1,4 +1,5 @@
-//! The entry points of the state machine: restoring a node from disk, and dispatching each event to its handler.
+//! The entry points of the state machine: restoring a node from disk, and dispatching each event to
+//! its handler.
 
 use alloc::boxed::Box;
 
@@ -27,22 +28,26 @@ use crate::{
 };
 
 impl<R: Rng> Raft<R> {
-    /// Creates a node from its stored state, at its first start and after every restart. Use [`HardState::first_boot`] only for a first
-    /// start that an operator has requested.
+    /// Creates a node from its stored state, at its first start and after every restart. Use
+    /// [`HardState::first_boot`] only for a first start that an operator has requested.
     ///
-    /// This node only elects leaders. Use [`restore_with_log`](Raft::restore_with_log) for a node that replicates a log.
+    /// This node only elects leaders. Use [`restore_with_log`](Raft::restore_with_log) for a node
+    /// that replicates a log.
     ///
     /// - `membership` must be the same on every node, and never changes.
-    /// - `last_log` is the last entry of a log that the application replicates by other means, or [`LogPosition::default`] if there is
-    ///   none.
-    /// - `rng` needs a fresh seed for every node and every restart. Use fixed seeds only in simulations.
+    /// - `last_log` is the last entry of a log that the application replicates by other means, or
+    ///   [`LogPosition::default`] if there is none.
+    /// - `rng` needs a fresh seed for every node and every restart. Use fixed seeds only in
+    ///   simulations.
     ///
-    /// The node starts as a follower and refuses votes for one election timeout, because a leader's lease may depend on a heartbeat that it
-    /// acknowledged before the restart. In term 0 it has acknowledged none, and does not wait.
+    /// The node starts as a follower and refuses votes for one election timeout, because a leader's
+    /// lease may depend on a heartbeat that it acknowledged before the restart. In term 0 it has
+    /// acknowledged none, and does not wait.
     ///
     /// # Errors
     ///
-    /// [`RestoreError`] if this node is not in `membership`, or if `hard_state` is invalid for this configuration.
+    /// [`RestoreError`] if this node is not in `membership`, or if `hard_state` is invalid for this
+    /// configuration.
     pub fn restore(
         config: Config,
         membership: Membership,
@@ -56,12 +61,14 @@ impl<R: Rng> Raft<R> {
         Self::start(config, hard_state, membership, None, last_log, rng)
     }
 
-    /// Creates a node that replicates a log, from its stored state, the metadata of its log, and its newest complete snapshot
-    /// ([`StoredLog::with_snapshot`]). See [`restore`](Raft::restore) for the other arguments.
+    /// Creates a node that replicates a log, from its stored state, the metadata of its log, and
+    /// its newest complete snapshot ([`StoredLog::with_snapshot`]). See [`restore`](Raft::restore)
+    /// for the other arguments.
     ///
     /// # Errors
     ///
-    /// [`RestoreError`] if the stored state and log are inconsistent, or invalid for this configuration.
+    /// [`RestoreError`] if the stored state and log are inconsistent, or invalid for this
+    /// configuration.
     pub fn restore_with_log(
         config: Config,
         hard_state: HardState,
@@ -107,7 +114,8 @@ impl<R: Rng> Raft<R> {
             foreign_tail,
             leader: None,
             round: Round(0),
-            // A 16-bit nonce keeps messages short. A pre-vote is not binding, so a collision is harmless.
+            // A 16-bit nonce keeps messages short. A pre-vote is not binding, so a collision is
+            // harmless.
             pre_vote_nonce: rng.next_u64() >> 48,
             role: Role::Follower(Follower {
                 part: Part::LeaderLost,
@@ -142,25 +150,29 @@ impl<R: Rng> Raft<R> {
 
     /// Handles an event, and returns the actions that the driver must execute, in order.
     ///
-    /// It accepts events in any order, from any sender and with any field values. It never panics, blocks or fails.
+    /// It accepts events in any order, from any sender and with any field values. It never panics,
+    /// blocks or fails.
     pub fn step(&mut self, event: Event) -> Actions {
         let mut actions = Actions::default();
         self.step_into(event, &mut actions);
         actions
     }
 
-    /// Like [`step`](Raft::step), but clears and reuses the caller's list. Once the list has grown, most steps do not allocate.
+    /// Like [`step`](Raft::step), but clears and reuses the caller's list. Once the list has grown,
+    /// most steps do not allocate.
     pub fn step_into(&mut self, event: Event, actions: &mut Actions) {
         actions.clear();
         self.handle(event, actions);
     }
 
-    /// The reason why [`Event::Propose`](crate::Event::Propose) would be refused now, if there is one.
+    /// The reason why [`Event::Propose`](crate::Event::Propose) would be refused now, if there is
+    /// one.
     pub fn proposal_refusal(&self) -> Option<ProposalRefusal> {
         replication::proposal_refusal(self)
     }
 
-    /// Whether [`Event::ChangeMembers`](crate::Event::ChangeMembers) would be accepted now. It changes nothing.
+    /// Whether [`Event::ChangeMembers`](crate::Event::ChangeMembers) would be accepted now. It
+    /// changes nothing.
     ///
     /// # Errors
     ///
@@ -173,8 +185,9 @@ impl<R: Rng> Raft<R> {
         changes::check_change(self, change, since)
     }
 
-    /// The successor that [`Event::TransferLeadership`](crate::Event::TransferLeadership) with this `to` would choose now. Call it before
-    /// you stop the leader's work, to check that a transfer is possible. It changes nothing.
+    /// The successor that [`Event::TransferLeadership`](crate::Event::TransferLeadership) with this
+    /// `to` would choose now. Call it before you stop the leader's work, to check that a transfer
+    /// is possible. It changes nothing.
     ///
     /// # Errors
     ///
@@ -188,8 +201,8 @@ impl<R: Rng> Raft<R> {
     /// `stopped` are those of [`Event::TransferLeadership`]. It changes nothing.
     ///
     /// The message lets the successor override the lease, so **send it only after this process has
-    /// exited**. Unless `stopped` is true, wait for T - L after that. It may then arrive late, twice,
-    /// or after this node has restarted.
+    /// exited**. Unless `stopped` is true, wait for T - L after that. It may then arrive late,
+    /// twice, or after this node has restarted.
     ///
     /// # Errors
     ///
@@ -219,7 +232,8 @@ impl<R: Rng> Raft<R> {
         debug_assert_eq!(self.state.check(&self.config), Ok(()));
     }
 
-    /// Handles an event, and appends the resulting actions to the list. Only the heartbeat handler is inlined, to keep that path short.
+    /// Handles an event, and appends the resulting actions to the list. Only the heartbeat handler
+    /// is inlined, to keep that path short.
     #[inline(always)]
     pub(crate) fn handle(&mut self, event: Event, actions: &mut Actions) {
         if let Event::Receive { from, message } = &event
@@ -282,7 +296,8 @@ impl<R: Rng> Raft<R> {
 
     #[inline(never)]
     fn receive_entries(&mut self, from: NodeId, request: &AppendEntries, actions: &mut Actions) {
-        // With a log, the sender may have been added by an entry that this node has not received yet.
+        // With a log, the sender may have been added by an entry that this node has not received
+        // yet.
         let known = self.state.log.is_some() || self.state.membership.slot_of(from).is_some();
         let result = if known && from != self.config.id {
             append_entries::on_append_entries(self, from, request, actions)
@@ -296,7 +311,8 @@ impl<R: Rng> Raft<R> {
 
     #[inline(never)]
     fn receive(&mut self, from: NodeId, message: &Message, actions: &mut Actions) {
-        // With a log, a request may come from a member that was added by an entry that this node has not received yet.
+        // With a log, a request may come from a member that was added by an entry that this node
+        // has not received yet.
         let open = self.state.log.is_some() && message.kind().is_request();
         let slot = if open {
             None
@@ -366,7 +382,8 @@ impl<R: Rng> Raft<R> {
                     election::campaign(self, TransitionReason::ElectionTimeout, actions)
                 }
             },
-            // Section 5.2: "When this happens, each candidate will time out and start a new election".
+            // Section 5.2: "When this happens, each candidate will time out and start a new
+            // election".
             Role::PreCandidate(_) | Role::Candidate(_) => {
                 election::campaign(self, TransitionReason::NoMajority, actions);
             }
@@ -377,15 +394,16 @@ impl<R: Rng> Raft<R> {
                     TransitionReason::QuorumLost
                 };
                 self.lose_leadership(LostReason::QuorumLost, actions);
-                // Keep the term and the vote. If the vote were cleared, this node could vote twice in one term.
+                // Keep the term and the vote. If the vote were cleared, this node could vote twice
+                // in one term.
                 self.become_follower(Part::LeaderLost, actions);
                 self.transition(reason, actions);
             }
         }
     }
 
-    /// Moves to `Part::LeaderLost`. All promises not to vote have expired at this point, so a shorter configured election timeout can
-    /// safely replace the stored one.
+    /// Moves to `Part::LeaderLost`. All promises not to vote have expired at this point, so a
+    /// shorter configured election timeout can safely replace the stored one.
     fn presume_leader_lost(&mut self, actions: &mut Actions) {
         let election_timeout = self.config.election_timeout;
         if self.state.hard.election_timeout > election_timeout {

@@ -1,4 +1,5 @@
-//! The description of a stored log from which a node is restored, and the checks that reject inconsistent storage.
+//! The description of a stored log from which a node is restored, and the checks that reject
+//! inconsistent storage.
 
 use core::fmt;
 use core::time::Duration;
@@ -9,8 +10,8 @@ use crate::log_error::LogError;
 use crate::membership::{Change, Membership};
 use crate::types::{HardState, LogPosition, NodeId, Term};
 
-/// The metadata of the log on a driver's disk, for restoring a node. Create it at the position where the log starts, then append each
-/// stored entry in order.
+/// The metadata of the log on a driver's disk, for restoring a node. Create it at the position
+/// where the log starts, then append each stored entry in order.
 ///
 /// ```
 /// use raft_core::log::{Entries, StoredLog};
@@ -46,8 +47,8 @@ impl StoredLog {
         }
     }
 
-    /// A log that starts after the compacted entry at `position`, with the membership as of that entry
-    /// ([`State::members_at`](crate::state::State::members_at)).
+    /// A log that starts after the compacted entry at `position`, with the membership as of that
+    /// entry ([`State::members_at`](crate::state::State::members_at)).
     pub fn behind(position: LogPosition, members: Membership) -> Self {
         StoredLog {
             log: Log::behind(position, true),
@@ -66,8 +67,9 @@ impl StoredLog {
         self.log.append(entries, change, &mut self.members)
     }
 
-    /// Adds the newest complete snapshot, which the driver has loaded into its state machine. `position` is its last entry, and `members`
-    /// is the membership as of that entry. The log may end before the snapshot does.
+    /// Adds the newest complete snapshot, which the driver has loaded into its state machine.
+    /// `position` is its last entry, and `members` is the membership as of that entry. The log may
+    /// end before the snapshot does.
     ///
     /// # Errors
     ///
@@ -86,9 +88,10 @@ impl StoredLog {
         Ok(self)
     }
 
-    /// Adds the position of a [`Commit`](crate::log::LogAction::Commit) that was executed before the restart. If the log holds this entry, the
-    /// node emits that commit again immediately. Without this hint, a restarted follower of a new leader can apply nothing until it has
-    /// that leader's whole log.
+    /// Adds the position of a [`Commit`](crate::log::LogAction::Commit) that was executed before
+    /// the restart. If the log holds this entry, the node emits that commit again immediately.
+    /// Without this hint, a restarted follower of a new leader can apply nothing until it has that
+    /// leader's whole log.
     #[must_use]
     pub fn with_commit(mut self, position: LogPosition) -> Self {
         self.commit = position;
@@ -145,8 +148,8 @@ pub enum RestoreError {
         /// The recorded election timeout.
         value: Duration,
     },
-    /// The state was written under [`Protocol::Standard`]. A leader's lease may depend on this node refusing votes after the restart, which
-    /// plain Raft would not do.
+    /// The state was written under [`Protocol::Standard`]. A leader's lease may depend on this node
+    /// refusing votes after the restart, which plain Raft would not do.
     PromiseInPlainRaft {
         /// The recorded election timeout.
         value: Duration,

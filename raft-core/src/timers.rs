@@ -1,12 +1,14 @@
-//! Numbers each timer deadline, so that a driver does not have to cancel timers reliably: stale events are recognized and ignored.
+//! Numbers each timer deadline, so that a driver does not have to cancel timers reliably: stale
+//! events are recognized and ignored.
 
 use core::time::Duration;
 
 use crate::action::{Action, Actions, TimerAction};
 use crate::event::Timer;
 
-/// One counter per timer, which is odd while the timer is set and even otherwise. An event whose number differs from the counter belongs to
-/// a deadline that was replaced or cancelled, or that has already fired.
+/// One counter per timer, which is odd while the timer is set and even otherwise. An event whose
+/// number differs from the counter belongs to a deadline that was replaced or cancelled, or that
+/// has already fired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Timers([u64; 3]);
 

@@ -1,7 +1,7 @@
 //! Leadership transfer (thesis section 3.10).
 //!
-//! The target's vote requests bypass leader stickiness, on which leases depend. So the leader gives up its lease for the rest of the term
-//! before it sends `TimeoutNow`.
+//! The target's vote requests bypass leader stickiness, on which leases depend. So the leader gives
+//! up its lease for the rest of the term before it sends `TimeoutNow`.
 
 use rand_core::Rng;
 
@@ -13,18 +13,22 @@ use crate::report::{LostReason, Report, TransferRefusal};
 use crate::role::{Role, Transfer};
 use crate::types::{NodeId, Round};
 
-/// A target counts as silent after this many election timeouts. That outlasts any round trip with which a leader stays in office.
+/// A target counts as silent after this many election timeouts. That outlasts any round trip with
+/// which a leader stays in office.
 const SILENT_TIMEOUTS: u64 = 2;
 
-/// Gives up the lease, then sends `TimeoutNow` to the target. This node never acts as the leader of this term again, even if the transfer
-/// fails, so a delayed `TimeoutNow` is harmless.
+/// Gives up the lease, then sends `TimeoutNow` to the target. This node never acts as the leader of
+/// this term again, even if the transfer fails, so a delayed `TimeoutNow` is harmless.
 ///
-/// If the leader's work may still be running, it waits for T - L before it sends `TimeoutNow`. That is the usual gap between the expiry of
-/// a lease and the earliest next election, so the work has as much time to stop as it normally does.
+/// If the leader's work may still be running, it waits for T - L before it sends `TimeoutNow`. That
+/// is the usual gap between the expiry of a lease and the earliest next election, so the work has
+/// as much time to stop as it normally does.
 ///
-/// A leader with a log first brings the target up to date, and remains the leader meanwhile. It waits for T, or longer on slow disks.
+/// A leader with a log first brings the target up to date, and remains the leader meanwhile. It
+/// waits for T, or longer on slow disks.
 ///
-/// The leader stops sending heartbeats, so that the followers time out and elect another node if the target is dead.
+/// The leader stops sending heartbeats, so that the followers time out and elect another node if
+/// the target is dead.
 pub(crate) fn transfer_leadership(
     raft: &mut Raft<impl Rng>,
     to: Option<NodeId>,
@@ -80,7 +84,8 @@ pub(crate) fn continue_transfer(raft: &mut Raft<impl Rng>, actions: &mut Actions
     }
 }
 
-/// The allowance for slow disks and links is for a target that responds. A dead one would block proposals for all of that time.
+/// The allowance for slow disks and links is for a target that responds. A dead one would block
+/// proposals for all of that time.
 fn hurry_if_target_is_silent(raft: &mut Raft<impl Rng>) {
     let round = raft.state.round.0;
     let timeout = u64::from(raft.config.rounds_in_timeout);
@@ -160,7 +165,8 @@ pub(crate) fn transfer_target(
                 known(*id)
                     .is_some_and(|(progress, _)| progress.can_campaign && progress.has_intact_log())
             });
-            // Break ties by the latest acknowledged round, because in an idle cluster a dead voter may also have the whole log.
+            // Break ties by the latest acknowledged round, because in an idle cluster a dead voter
+            // may also have the whole log.
             let best =
                 able.max_by_key(|id| known(*id).map(|(progress, round)| (progress.matched, round)));
             best.ok_or(TransferRefusal::NobodyAnswered)
@@ -183,8 +189,8 @@ pub(crate) fn ask_successor(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     raft.timers.set(Timer::Repeat, half, actions);
 }
 
-/// Makes a witness or paused leader transfer leadership once another voter has caught up. Starting earlier would only block proposals while
-/// the target catches up.
+/// Makes a witness or paused leader transfer leadership once another voter has caught up. Starting
+/// earlier would only block proposals while the target catches up.
 pub(crate) fn end_stand_in(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     let Role::Leader(leader) = &raft.state.role else {
         return;

@@ -26,14 +26,15 @@ macro_rules! number {
 }
 
 number! {
-    /// The id of a node, which can be any number. A node that has lost its durable state must rejoin with a new id (see [`HardState`]).
-    /// There is no default value, because two nodes could end up sharing it.
+    /// The id of a node, which can be any number. A node that has lost its durable state must
+    /// rejoin with a new id (see [`HardState`]). There is no default value, because two nodes could
+    /// end up sharing it.
     NodeId
 }
 
 number! {
-    /// A Raft term (paper section 5.1): a logical clock that numbers elections. In term 0 there are no votes and no
-    /// leaders. A node in [`Term::MAX`] cannot campaign, so a term never overflows.
+    /// A Raft term (paper section 5.1): a logical clock that numbers elections. In term 0 there are
+    /// no votes and no leaders. A node in [`Term::MAX`] cannot campaign, so a term never overflows.
     #[derive(Default)]
     Term
 }
@@ -73,8 +74,8 @@ impl LogIndex {
 }
 
 number! {
-    /// The sequence number of a round, which is one broadcast of heartbeats. Each leader counts from 1 in its term. A follower that has
-    /// seen no round in its term is at 0.
+    /// The sequence number of a round, which is one broadcast of heartbeats. Each leader counts
+    /// from 1 in its term. A follower that has seen no round in its term is at 0.
     #[derive(Default)]
     Round
 }
@@ -93,8 +94,9 @@ pub struct LogPosition {
     pub index: LogIndex,
 }
 
-/// The state that a node must make durable before it acts on it: Figure 2's "Persistent state on all servers" without the log, plus the
-/// time for which the node must refuse votes after a restart.
+/// The state that a node must make durable before it acts on it: Figure 2's "Persistent state on
+/// all servers" without the log, plus the time for which the node must refuse votes after a
+/// restart.
 ///
 /// There is no default. A node reads it from its disk, and only a first boot starts with
 /// [`HardState::first_boot`].
@@ -105,17 +107,20 @@ pub struct HardState {
     pub current_term: Term,
     /// "CandidateId that received vote in current term (or null if none)."
     pub voted_for: Option<NodeId>,
-    /// The longest election timeout that a leader's lease may currently depend on. By acknowledging a heartbeat, a node promises not to
-    /// vote for this long. After a restart it refuses votes for this time or for its configured election timeout, whichever is longer. Zero
-    /// if the node has never run, or runs plain Raft.
+    /// The longest election timeout that a leader's lease may currently depend on. By acknowledging
+    /// a heartbeat, a node promises not to vote for this long. After a restart it refuses votes for
+    /// this time or for its configured election timeout, whichever is longer. Zero if the node has
+    /// never run, or runs plain Raft.
     pub election_timeout: Duration,
 }
 
 impl HardState {
-    /// The state of a node that has never run: term 0 (Figure 2's "initialized to 0 on first boot"), no vote and no stored timeout.
+    /// The state of a node that has never run: term 0 (Figure 2's "initialized to 0 on first
+    /// boot"), no vote and no stored timeout.
     ///
-    /// Use it only for a first boot that an operator has requested. A voter that restarts with this state has forgotten its vote and could
-    /// vote twice in a term, which could elect two leaders. A node that has lost its disk must rejoin with a new [`NodeId`].
+    /// Use it only for a first boot that an operator has requested. A voter that restarts with this
+    /// state has forgotten its vote and could vote twice in a term, which could elect two leaders.
+    /// A node that has lost its disk must rejoin with a new [`NodeId`].
     #[must_use]
     pub const fn first_boot() -> Self {
         HardState {

@@ -1,4 +1,5 @@
-//! The voter's side of elections: section 5.2, the restriction of section 5.4.1, and pre-vote (thesis section 9.6).
+//! The voter's side of elections: section 5.2, the restriction of section 5.4.1, and pre-vote
+//! (thesis section 9.6).
 
 use rand_core::Rng;
 
@@ -14,8 +15,8 @@ use crate::role::{Part, Role};
 use crate::succession;
 use crate::types::{LogPosition, NodeId, Term};
 
-/// Figure 2, RequestVote, receiver: "1. Reply false if term < currentTerm. 2. If votedFor is null or
-/// candidateId, and candidate's log is at least as up-to-date as receiver's log, grant vote."
+/// Figure 2, RequestVote, receiver: "1. Reply false if term < currentTerm. 2. If votedFor is null
+/// or candidateId, and candidate's log is at least as up-to-date as receiver's log, grant vote."
 ///
 /// Before it, leader stickiness (thesis section 4.2.3): "if a server receives a RequestVote request
 /// within the minimum election timeout of hearing from a current leader, it does not update its
@@ -85,7 +86,8 @@ fn sticks_to_leader(
         return Ok(Some(RefusalReason::StaleTerm));
     }
     match &raft.state.role {
-        // Plain Raft has no stickiness. A leader refuses candidates of its term because it voted for itself.
+        // Plain Raft has no stickiness. A leader refuses candidates of its term because it voted
+        // for itself.
         Role::Leader(_) if raft.config.protocol == Protocol::Plain => Ok(None),
         Role::Leader(leader) if request.leadership_transfer => {
             // Only the successor that this leader asked may depose it.
@@ -124,12 +126,14 @@ fn vote_refusal(
     }
 }
 
-/// Section 5.4.1: "the voter denies its vote if its own log is more up-to-date than that of the candidate."
+/// Section 5.4.1: "the voter denies its vote if its own log is more up-to-date than that of the
+/// candidate."
 fn log_refusal(raft: &Raft<impl Rng>, last_log: LogPosition) -> Option<RefusalReason> {
     (last_log < raft.state.last_log()).then_some(RefusalReason::LogBehind)
 }
 
-/// Grants this term's vote for the first time, which restarts the election timeout. Granting it again to the same candidate does not.
+/// Grants this term's vote for the first time, which restarts the election timeout. Granting it
+/// again to the same candidate does not.
 fn vote_for(raft: &mut Raft<impl Rng>, candidate: NodeId, term: Term, actions: &mut Actions) {
     if term > raft.state.hard.current_term {
         raft.enter_term(term, Some(candidate), actions);
@@ -142,8 +146,8 @@ fn vote_for(raft: &mut Raft<impl Rng>, candidate: NodeId, term: Term, actions: &
     raft.transition(TransitionReason::VoteGranted, actions);
 }
 
-/// Thesis section 9.6. A pre-vote is not binding and changes nothing, not even the term. The only exception is that a node that
-/// grants one may postpone its own campaign in favour of that rival.
+/// Thesis section 9.6. A pre-vote is not binding and changes nothing, not even the term. The only
+/// exception is that a node that grants one may postpone its own campaign in favour of that rival.
 pub(crate) fn on_request_pre_vote(
     raft: &mut Raft<impl Rng>,
     from: NodeId,
@@ -178,15 +182,18 @@ pub(crate) fn on_request_pre_vote(
     actions.send(from, Message::RequestPreVoteResponse(response));
     let leads = refusal == Some(RefusalReason::Leading) && raft.state.log.is_some();
     if leads && raft.state.membership.slot_of(from).is_none() {
-        // The sender does not know that it was removed. Its response to this heartbeat shows how much of the log it needs.
+        // The sender does not know that it was removed. Its response to this heartbeat shows how
+        // much of the log it needs.
         actions.send(from, Message::Heartbeat(raft.heartbeat()));
     }
     Ok(())
 }
 
-/// Two pre-candidates would grant each other's pre-votes, campaign in the same term and split the vote, which costs a whole election
-/// timeout. So a pre-candidate that grants a rival's request discards its own pre-votes, and retries after a random time in [0, T). By then
-/// the rival has usually won. A node backs off at most once per pre-candidacy, because the rival may be unable to win.
+/// Two pre-candidates would grant each other's pre-votes, campaign in the same term and split the
+/// vote, which costs a whole election timeout. So a pre-candidate that grants a rival's request
+/// discards its own pre-votes, and retries after a random time in [0, T). By then the rival has
+/// usually won. A node backs off at most once per pre-candidacy, because the rival may be unable to
+/// win.
 fn stand_back(raft: &mut Raft<impl Rng>, rival: NodeId, actions: &mut Actions) {
     let Role::PreCandidate(pre_candidate) = &mut raft.state.role else {
         return;
@@ -212,8 +219,8 @@ fn refuse(
 ) {
     let log = raft.state.log.as_mut();
     if let Some(log) = log.filter(|_| reason == RefusalReason::LogBehind) {
-        // The candidate may have no majority without this node's vote, and only this node can supply the missing entries. So even a witness
-        // or paused node must campaign.
+        // The candidate may have no majority without this node's vote, and only this node can
+        // supply the missing entries. So even a witness or paused node must campaign.
         log.stands_in = raft.config.witness | raft.state.paused;
     }
     actions.report(Report::VoteRefused {

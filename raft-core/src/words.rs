@@ -1,4 +1,5 @@
-//! A macro for enums whose variants have one description for both the documentation and log output, so that the two cannot diverge.
+//! A macro for enums whose variants have one description for both the documentation and log output,
+//! so that the two cannot diverge.
 
 /// Declares an enum without data. The text of a variant is its documentation and its `Display`.
 macro_rules! in_words {

@@ -1,4 +1,5 @@
-//! All integration tests of this crate form one binary, so that it is linked only once and all tests run in parallel.
+//! All integration tests of this crate form one binary, so that it is linked only once and all
+//! tests run in parallel.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,

@@ -1,5 +1,5 @@
-//! Links in the documentation lead to files that exist, and to functions and headings that exist there. Every
-//! page can be reached from the README.
+//! Links in the documentation lead to files that exist, and to functions and headings that exist
+//! there. Every page can be reached from the README.
 
 use std::collections::BTreeSet;
 use std::fs;

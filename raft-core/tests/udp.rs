@@ -1,6 +1,7 @@
 //! Runs the example `udp` as processes.
 //!
-//! A busy machine can cause an election at any time, so these tests wait for conditions, and never expect a particular leader or term.
+//! A busy machine can cause an election at any time, so these tests wait for conditions, and never
+//! expect a particular leader or term.
 
 #[path = "../examples/udp.rs"]
 mod example;
@@ -96,7 +97,8 @@ impl Cluster {
         Ok(term.expect(&first).parse().unwrap())
     }
 
-    /// Retries while the port is in use, because another test's child process can hold our sockets between fork and exec.
+    /// Retries while the port is in use, because another test's child process can hold our sockets
+    /// between fork and exec.
     fn start(&mut self, id: u16) -> Result<u64, String> {
         wait_for("an attempt succeeds", || match self.try_start(id) {
             Err(error) if error.contains("cannot listen") => None,
@@ -104,7 +106,8 @@ impl Cluster {
         })
     }
 
-    /// Also reads the rest of the process's output, so that none of it is taken for that of a restart.
+    /// Also reads the rest of the process's output, so that none of it is taken for that of a
+    /// restart.
     fn kill(&mut self, id: u16) {
         let (process, reader) = self.running.remove(&id).unwrap();
         drop(process);

@@ -1,12 +1,13 @@
-//! Measures proposal throughput and latency for three members on this machine, with 1, 50 and 1,000 calling threads, and with
-//! 1, 64 and 4,096 futures on one thread.
+//! Measures proposal throughput and latency for three members on this machine, with 1, 50 and 1,000
+//! calling threads, and with 1, 64 and 4,096 futures on one thread.
 //!
 //! ```sh
 //! cargo bench --profile dist -p raft-driver-mio --bench replicate
 //! ```
 //!
-//! For comparison, it first measures a bare 4 KiB append and sync. Finally, it restarts a member that lags by 1 GB. `ROW_MS` sets the
-//! duration of each row, and `PARTS` selects from `callers,futures,waits,catch-up,types,overload`.
+//! For comparison, it first measures a bare 4 KiB append and sync. Finally, it restarts a member
+//! that lags by 1 GB. `ROW_MS` sets the duration of each row, and `PARTS` selects from
+//! `callers,futures,waits,catch-up,types,overload`.
 
 #[path = "replicate/overload.rs"]
 mod overload;

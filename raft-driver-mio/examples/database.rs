@@ -1,4 +1,5 @@
-//! Counts page visits on three members, each with its own on-disk database. Start them in three terminals:
+//! Counts page visits on three members, each with its own on-disk database. Start them in three
+//! terminals:
 //!
 //! ```sh
 //! cargo run -p raft-driver-mio --example database -- 1
@@ -23,7 +24,8 @@ use serde::de::{self, SeqAccess, Visitor};
 const VISITS: TableDefinition<&str, u64> = TableDefinition::new("visits");
 /// The member's progress.
 const RECORDS: TableDefinition<u64, &[u8]> = TableDefinition::new("records");
-/// The progress of an earlier version of this program, which implemented `Storage`. Omit it in a new program.
+/// The progress of an earlier version of this program, which implemented `Storage`. Omit it in a
+/// new program.
 const SAVED: TableDefinition<(), &[u8]> = TableDefinition::new("progress");
 
 pub(crate) struct Visits {
@@ -31,7 +33,8 @@ pub(crate) struct Visits {
     database: redb::Database,
 }
 
-/// redb must be reopened after an I/O error, so even a full disk is reported as an error that stops the member.
+/// redb must be reopened after an I/O error, so even a full disk is reported as an error that stops
+/// the member.
 fn attempt<T>(work: impl FnOnce() -> Result<T, Box<dyn Error + Send + Sync>>) -> io::Result<T> {
     work().map_err(io::Error::other)
 }
@@ -63,7 +66,8 @@ impl Visits {
 
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Command {
-    /// An earlier version of this program stored only the page. Omit the attribute in a new program.
+    /// An earlier version of this program stored only the page. Omit the attribute in a new
+    /// program.
     #[serde(untagged)]
     Visit(String),
 }

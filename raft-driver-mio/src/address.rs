@@ -15,7 +15,8 @@ use crate::error::SettingsError;
 pub enum Listen {
     /// An address to bind. With port 0, the operating system chooses a port.
     Address(SocketAddr),
-    /// A socket that is already bound. This lets a test bind port 0 for every node first, and then configure the peers' ports.
+    /// A socket that is already bound. This lets a test bind port 0 for every node first, and then
+    /// configure the peers' ports.
     Socket(UdpSocket),
 }
 
@@ -45,7 +46,8 @@ impl From<UdpSocket> for Listen {
     }
 }
 
-/// Checks that a node that listens on `listen` can send to this peer. Host names are checked later, when they are resolved.
+/// Checks that a node that listens on `listen` can send to this peer. Host names are checked later,
+/// when they are resolved.
 pub(crate) fn check_peer(
     id: NodeId,
     address: &PeerAddress,
@@ -66,8 +68,9 @@ pub(crate) fn check_peer(
     }
 }
 
-/// Checks the address of a member for a node that was given no key. Even if that node listens on loopback, a TCP proxy can connect it to the
-/// network. A host name may resolve to any address later, so only `localhost` and its subdomains count as loopback (RFC 6761).
+/// Checks the address of a member for a node that was given no key. Even if that node listens on
+/// loopback, a TCP proxy can connect it to the network. A host name may resolve to any address
+/// later, so only `localhost` and its subdomains count as loopback (RFC 6761).
 pub(crate) fn check_loopback(address: &PeerAddress) -> Result<(), SettingsError> {
     let is_loopback = match address {
         PeerAddress::Address(address) => address.ip().to_canonical().is_loopback(),

@@ -1,11 +1,12 @@
-//! The clock for timers and leases. Where the operating system supports it, the clock keeps running while the machine is suspended, so that
-//! a lease expires during a suspend.
+//! The clock for timers and leases. Where the operating system supports it, the clock keeps running
+//! while the machine is suspended, so that a lease expires during a suspend.
 
 use std::ops::Add;
 use std::time::Duration;
 
-/// A reading of this machine's monotonic clock, which includes time spent suspended. It is independent of the time of day, and readings
-/// from different processes on one machine are comparable, except on Windows.
+/// A reading of this machine's monotonic clock, which includes time spent suspended. It is
+/// independent of the time of day, and readings from different processes on one machine are
+/// comparable, except on Windows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(Duration);
 
@@ -15,13 +16,14 @@ impl Instant {
         Instant(crate::system::now())
     }
 
-    /// Reconstructs an instant from its [`since_start`](Instant::since_start), for example in another process.
+    /// Reconstructs an instant from its [`since_start`](Instant::since_start), for example in
+    /// another process.
     pub fn at(since_start: Duration) -> Instant {
         Instant(since_start)
     }
 
-    /// The time since the clock's origin, which is roughly when the machine booted. On Windows, it is the first reading in this
-    /// process.
+    /// The time since the clock's origin, which is roughly when the machine booted. On Windows, it
+    /// is the first reading in this process.
     pub fn since_start(self) -> Duration {
         self.0
     }

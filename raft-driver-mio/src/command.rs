@@ -1,6 +1,7 @@
 //! The channel through which other threads send commands to a node's thread and wake it.
 //!
-//! No wakeup may be lost: a command that is queued after the node last checked its queue must prevent or interrupt its sleep.
+//! No wakeup may be lost: a command that is queued after the node last checked its queue must
+//! prevent or interrupt its sleep.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, SyncSender};
@@ -39,9 +40,11 @@ impl From<Admin> for Command {
     }
 }
 
-/// A node whose event loop can also be run by other threads. One iteration of the loop is called a turn.
+/// A node whose event loop can also be run by other threads. One iteration of the loop is called a
+/// turn.
 pub(crate) trait Turns: Send + Sync + std::panic::RefUnwindSafe {
-    /// Runs a turn unless another thread is running one. Returns false if the node's thread must be woken for a further turn.
+    /// Runs a turn unless another thread is running one. Returns false if the node's thread must be
+    /// woken for a further turn.
     fn try_turn(&self) -> bool;
 }
 
@@ -63,7 +66,8 @@ impl Wakeup {
         self.state.swap(AWAKE, Ordering::SeqCst);
     }
 
-    /// Marks the thread as asleep. Returns false if it was woken since the last reset, and so must not sleep.
+    /// Marks the thread as asleep. Returns false if it was woken since the last reset, and so must
+    /// not sleep.
     pub(crate) fn may_sleep(&self) -> bool {
         self.state.swap(ASLEEP, Ordering::SeqCst) == AWAKE
     }
@@ -74,13 +78,15 @@ impl Wakeup {
 pub(crate) struct Requests {
     commands: Sender<Command>,
     pub(crate) wakeup: Arc<Wakeup>,
-    /// Whether a shutdown was requested. The node's thread may be slow to notice, and no command must be accepted meanwhile.
+    /// Whether a shutdown was requested. The node's thread may be slow to notice, and no command
+    /// must be accepted meanwhile.
     pub(crate) is_stopping: Arc<AtomicBool>,
     pub(crate) calls: Arc<CallCounts>,
     pub(crate) dir: Weak<StateDir>,
 }
 
-/// For the metrics: the calls that wait for the result of a command, and those that have ended without it.
+/// For the metrics: the calls that wait for the result of a command, and those that have ended
+/// without it.
 #[derive(Debug, Default)]
 pub(crate) struct CallCounts {
     pub(crate) waiting: AtomicUsize,
@@ -115,8 +121,8 @@ impl Requests {
         self.wake()
     }
 
-    /// Queues an input for the next turn, without waking the node. An error can be ignored: a stopped node has already released all
-    /// waiters.
+    /// Queues an input for the next turn, without waking the node. An error can be ignored: a
+    /// stopped node has already released all waiters.
     pub(crate) fn enqueue(&self, input: Input) {
         let _ = self.commands.send(Command::Input(input));
     }
@@ -156,8 +162,8 @@ impl Requests {
 /// Which thread runs the node's next turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// The calling thread, if the node is idle, because waking a thread costs more than a turn. Never use this on the application's
-    /// threads, whose stack sizes and priorities are unknown.
+    /// The calling thread, if the node is idle, because waking a thread costs more than a turn.
+    /// Never use this on the application's threads, whose stack sizes and priorities are unknown.
     CurrentThread,
     /// The node's thread.
     NodeThread,

@@ -1,4 +1,5 @@
-//! Explains why a node's calls fail. Their errors are small `Copy` values, which cannot carry what the node knows.
+//! Explains why a node's calls fail. Their errors are small `Copy` values, which cannot carry what
+//! the node knows.
 
 use raft_net::Drops;
 use raft_replica::Refusal;
@@ -8,8 +9,9 @@ use crate::handle::Handle;
 use crate::status::{Condition, Status};
 
 impl Handle {
-    /// Says why calls to this node fail or time out, as a sentence with the remedy. Show it beside the error of such a call, because a
-    /// timeout is [`Refusal::NoLeader`] or [`CommandError::Unknown`](crate::CommandError::Unknown), whatever has caused it.
+    /// Says why calls to this node fail or time out, as a sentence with the remedy. Show it beside
+    /// the error of such a call, because a timeout is [`Refusal::NoLeader`] or
+    /// [`CommandError::Unknown`](crate::CommandError::Unknown), whatever has caused it.
     ///
     /// | cause | what it names | log event |
     /// |---|---|---|

@@ -1,6 +1,8 @@
-//! For code that supervises work under a node's lease, or runs a server beside the node. Most applications need none of this.
+//! For code that supervises work under a node's lease, or runs a server beside the node. Most
+//! applications need none of this.
 //!
-//! To run a node on your own transport, storage or runtime, use [`raft_replica::member`], optionally with [`raft_net`].
+//! To run a node on your own transport, storage or runtime, use [`raft_replica::member`],
+//! optionally with [`raft_net`].
 
 pub use raft_replica::member::{Permit, Supervision, kill_budget, takeover_wait};
 

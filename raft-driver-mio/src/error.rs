@@ -1,6 +1,7 @@
 //! Errors from starting a node, from a running node, and from requests to it.
 //!
-//! A command fails with a [`CommandError`](crate::CommandError) instead, and a read with a [`Refusal`](crate::Refusal).
+//! A command fails with a [`CommandError`](crate::CommandError) instead, and a read with a
+//! [`Refusal`](crate::Refusal).
 
 use std::fmt;
 use std::io;
@@ -25,7 +26,8 @@ pub use crate::replicate::BackupError;
 pub use crate::setting::Setting;
 pub use crate::settings_error::SettingsError;
 
-/// `main` prints a returned error with `Debug`. Forwarding to `Display` shows the user the message and its remedy.
+/// `main` prints a returned error with `Debug`. Forwarding to `Display` shows the user the message
+/// and its remedy.
 macro_rules! debug_as_display {
     ($($error:ty),*) => {$(
         impl fmt::Debug for $error {
@@ -45,11 +47,11 @@ debug_as_display!(
     FailoverError
 );
 
-/// Why a node failed to start. Nothing was changed on disk, except that a first start may have created the state,
-/// or [the user's key](crate::Keyring#the-users-key).
+/// Why a node failed to start. Nothing was changed on disk, except that a first start may have
+/// created the state, or [the user's key](crate::Keyring#the-users-key).
 ///
-/// A retry can help if the port or the data directory is still in use, or if the system is short of a resource. Otherwise correct what the
-/// message names.
+/// A retry can help if the port or the data directory is still in use, or if the system is short of
+/// a resource. Otherwise correct what the message names.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -97,12 +99,14 @@ pub enum StartError {
     Backup(PathBuf, io::Error),
 }
 
-/// The error that stopped a running node, as [`join`](crate::Handle::join) and [`failure`](crate::Handle::failure) return it. The node's
-/// lease has ended. Each variant says whether a restart from its data directory helps.
+/// The error that stopped a running node, as [`join`](crate::Handle::join) and
+/// [`failure`](crate::Handle::failure) return it. The node's lease has ended. Each variant says
+/// whether a restart from its data directory helps.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
-    /// The state could not be written. The disk holds the old or the new state, and the node can start from either.
+    /// The state could not be written. The disk holds the old or the new state, and the node can
+    /// start from either.
     ///
     /// A restart helps once the disk works.
     #[error("the state cannot be written: {0}")]
@@ -113,7 +117,8 @@ pub enum NodeError {
     #[error("the log cannot be read or written: {0}; {remedy}",
         remedy = file_system_remedy(.0).unwrap_or("check the data directory and its disk"))]
     Log(io::Error),
-    /// A snapshot or the state machine's own storage failed, or the state machine panicked outside of `apply`.
+    /// A snapshot or the state machine's own storage failed, or the state machine panicked outside
+    /// of `apply`.
     ///
     /// A restart helps once that cause is fixed.
     #[error("the state machine or its storage has failed: {0}")]
@@ -140,17 +145,20 @@ pub enum NodeError {
     Panicked,
     /// The cluster has detected that this node's data directory must never vote again.
     ///
-    /// Follow the message, and read this crate's `docs/reference/troubleshooting.md` before you delete anything.
+    /// Follow the message, and read this crate's `docs/reference/troubleshooting.md` before you
+    /// delete anything.
     #[error("{0}")]
     Lost(StoreError),
-    /// A bug in this library was about to corrupt the log or the vote. The write was not made, so the files are intact.
+    /// A bug in this library was about to corrupt the log or the vote. The write was not made, so
+    /// the files are intact.
     ///
     /// Please report it. A restart usually helps.
     #[error("{}", Failure::Violation(*.0))]
     Violation(raft_replica::member::Violation),
 }
 
-/// The node has stopped. [`Handle::failure`](crate::Handle::failure) returns the error, if there was one.
+/// The node has stopped. [`Handle::failure`](crate::Handle::failure) returns the error, if there
+/// was one.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the node has stopped: see Handle::failure for any error")]
 #[non_exhaustive]

@@ -29,6 +29,7 @@ pub enum HealthState {
     Starting,
     /// It has passed a check, and has not failed too many since.
     Healthy,
-    /// It has failed too many checks in a row, and so is stopped. This state lasts until it starts on this node again.
+    /// It has failed too many checks in a row, and so is stopped. This state lasts until it starts
+    /// on this node again.
     Unhealthy,
 }

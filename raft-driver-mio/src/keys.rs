@@ -15,18 +15,20 @@ use crate::system;
 /// Enough for eight keys and a page of comments.
 const MAX_FILE_LEN: u64 = 16 * 1024;
 
-/// The keys that the nodes of a cluster share. A node encrypts with the first key, and accepts datagrams encrypted with any of them. The
-/// keys are wiped from memory when the keyring is dropped.
+/// The keys that the nodes of a cluster share. A node encrypts with the first key, and accepts
+/// datagrams encrypted with any of them. The keys are wiped from memory when the keyring is
+/// dropped.
 ///
 /// # Key files
 ///
-/// A key file is a text file with one `ID:KEY` per line. `ID` is a decimal number from 0 to 255, and `KEY` is 32 random bytes, written as
-/// 64 hexadecimal digits. Blank lines are ignored, and `#` starts a comment. A file holds 1 to [`Keyring::MAX_KEYS`] keys with distinct
-/// ids.
+/// A key file is a text file with one `ID:KEY` per line. `ID` is a decimal number from 0 to 255,
+/// and `KEY` is 32 random bytes, written as 64 hexadecimal digits. Blank lines are ignored, and `#`
+/// starts a comment. A file holds 1 to [`Keyring::MAX_KEYS`] keys with distinct ids.
 ///
-/// The file must be accessible only to its owner (mode 0600 or stricter). If root owns it, its group may also read it (0640), as is usual
-/// for a secret mounted into a container. Symbolic links are followed. On Windows, access is neither restricted nor checked, and the
-/// warning `key_file_unprotected` says so.
+/// The file must be accessible only to its owner (mode 0600 or stricter). If root owns it, its
+/// group may also read it (0640), as is usual for a secret mounted into a container. Symbolic links
+/// are followed. On Windows, access is neither restricted nor checked, and the warning
+/// `key_file_unprotected` says so.
 ///
 /// ```text
 /// # raft key file: ID:KEY, one per line. The first key encrypts; all keys decrypt.
@@ -43,16 +45,18 @@ const MAX_FILE_LEN: u64 = 16 * 1024;
 ///
 /// # Rotating keys
 ///
-/// Each datagram carries the id of its key, so you can rotate keys without downtime. Complete each step on all nodes before the next:
+/// Each datagram carries the id of its key, so you can rotate keys without downtime. Complete each
+/// step on all nodes before the next:
 ///
 /// 1. Add the new key, with a new id, as the *last* line.
 /// 2. Move it to the *first* line.
 /// 3. Remove the old key.
 ///
-/// Before step 2, check that the new key has the same [fingerprint](Keyring::fingerprints) on all nodes.
+/// Before step 2, check that the new key has the same [fingerprint](Keyring::fingerprints) on all
+/// nodes.
 ///
-/// Pass the new keys to a running node with [`Handle::replace_keys`](crate::Handle::replace_keys). The `raft` binary reloads them when
-/// their file changes.
+/// Pass the new keys to a running node with [`Handle::replace_keys`](crate::Handle::replace_keys).
+/// The `raft` binary reloads them when their file changes.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Keyring(pub(crate) raft_net::Keyring);
 
@@ -65,8 +69,8 @@ impl Keyring {
         self.0.ids()
     }
 
-    /// A fingerprint of each key, in the order of [`ids`](Keyring::ids). Compare them to check that all nodes have the same keys. They are
-    /// the same in every release, and are safe to log.
+    /// A fingerprint of each key, in the order of [`ids`](Keyring::ids). Compare them to check that
+    /// all nodes have the same keys. They are the same in every release, and are safe to log.
     pub fn fingerprints(&self) -> impl Iterator<Item = u32> {
         self.0.fingerprints()
     }
@@ -75,13 +79,15 @@ impl Keyring {
     ///
     /// # Errors
     ///
-    /// [`KeyError`] if the file cannot be read, is accessible to other users, or has an invalid line.
+    /// [`KeyError`] if the file cannot be read, is accessible to other users, or has an invalid
+    /// line.
     pub fn read(path: &Path) -> Result<Keyring, KeyError> {
         Self::read_private(path, 0o077)
     }
 
-    /// Reads a key file that systemd provides as a credential. Such a file belongs to root, and the service reads it through an access
-    /// control list, which makes the file appear group-readable (mode 0440).
+    /// Reads a key file that systemd provides as a credential. Such a file belongs to root, and the
+    /// service reads it through an access control list, which makes the file appear group-readable
+    /// (mode 0440).
     ///
     /// # Errors
     ///
@@ -134,7 +140,8 @@ impl Keyring {
     ///
     /// # Errors
     ///
-    /// [`KeyError`] if `path` cannot be written, or already exists. An existing file is not modified.
+    /// [`KeyError`] if `path` cannot be written, or already exists. An existing file is not
+    /// modified.
     pub fn write_new_with_id(path: &Path, id: u8) -> Result<(), KeyError> {
         Keyring::write_secret(path, &head(id))
     }
@@ -150,7 +157,8 @@ impl Keyring {
         }
     }
 
-    /// Creates a private file with a random password for an application's clients, in the same way as a key file.
+    /// Creates a private file with a random password for an application's clients, in the same way
+    /// as a key file.
     ///
     /// # Errors
     ///
@@ -224,7 +232,8 @@ fn directory_of(path: &Path) -> &Path {
     }
 }
 
-/// Why a key file cannot be used. The message gives the file, the line and the remedy. It never contains a key.
+/// Why a key file cannot be used. The message gives the file, the line and the remedy. It never
+/// contains a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("key file {path}: {problem}")]
 pub struct KeyError {

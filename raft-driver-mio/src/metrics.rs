@@ -9,7 +9,8 @@ use crate::shared::MAX_STATUS_AGE;
 use crate::status::{Condition, HealthState, TIMING_BOUNDS};
 use crate::{Handle, Status};
 
-/// Metrics that are copied from the status, as (name, label, field, help). The label determines how the field is read:
+/// Metrics that are copied from the status, as (name, label, field, help). The label determines how
+/// the field is read:
 /// - `peer` or `member`: from each peer or member;
 /// - `dir`: from the two fields that end in `_received` and `_sent`;
 /// - any other: the field is an object, whose keys become the label's values.
@@ -57,11 +58,13 @@ const COUNTED_IN_LOG: [(&str, &str, &str); 3] = [
 ];
 
 impl Handle {
-    /// Returns the node's metrics in the Prometheus text format, for the content type `text/plain; version=0.0.4`. All names begin with
-    /// `raft_`, so you can append your own metrics.
+    /// Returns the node's metrics in the Prometheus text format, for the content type
+    /// `text/plain; version=0.0.4`. All names begin with `raft_`, so you can append your own
+    /// metrics.
     ///
-    /// This never blocks, because it uses the [latest](Handle::latest) status. If the node has stopped, or its event loop has hung for two
-    /// seconds, `raft_loop_responsive` is 0 and most other metrics are missing.
+    /// This never blocks, because it uses the [latest](Handle::latest) status. If the node has
+    /// stopped, or its event loop has hung for two seconds, `raft_loop_responsive` is 0 and most
+    /// other metrics are missing.
     #[must_use]
     #[doc(alias = "prometheus")]
     pub fn metrics(&self) -> String {
@@ -71,8 +74,8 @@ impl Handle {
         render(self, responds.then_some(&status))
     }
 
-    /// Like [`metrics`](Handle::metrics), from a status that you have [requested](Handle::request_status). Pass `None` if the node has not
-    /// responded in time.
+    /// Like [`metrics`](Handle::metrics), from a status that you have
+    /// [requested](Handle::request_status). Pass `None` if the node has not responded in time.
     #[must_use]
     pub fn metrics_from(&self, status: Option<&Status>) -> String {
         render(self, status)
@@ -215,7 +218,8 @@ fn samples<'a>(status: &'a Value, label: &str, field: &str) -> Vec<(String, &'a 
     }
 }
 
-/// Writes an application's metrics in the format of [`Handle::metrics`], and with the same labels. Append the result to those.
+/// Writes an application's metrics in the format of [`Handle::metrics`], and with the same labels.
+/// Append the result to those.
 #[derive(Clone, Debug)]
 pub struct MetricsWriter {
     out: String,
@@ -233,7 +237,8 @@ impl MetricsWriter {
         MetricsWriter { out, common }
     }
 
-    /// Adds the metric `raft_NAME`. It is a counter if the name ends in `_total`, and otherwise a gauge. `None` leaves out its sample.
+    /// Adds the metric `raft_NAME`. It is a counter if the name ends in `_total`, and otherwise a
+    /// gauge. `None` leaves out its sample.
     pub fn add(&mut self, name: &str, help: &str, value: Option<u64>) {
         self.value(name, help, value);
     }

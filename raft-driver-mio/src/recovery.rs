@@ -1,4 +1,5 @@
-//! Recovers a cluster from what a disaster has left. If that is a backup, use [`restore`](crate::restore).
+//! Recovers a cluster from what a disaster has left. If that is a backup, use
+//! [`restore`](crate::restore).
 //!
 //! | to | use |
 //! |---|---|

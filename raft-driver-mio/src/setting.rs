@@ -12,7 +12,8 @@ use crate::input::{
     values::{fields, flag, many, one, parse_duration, parse_version, unexpanded},
 };
 
-/// Each row has the variant, the option, the variable, the name in Rust, the field of `Values` with its type, and how to parse into it.
+/// Each row has the variant, the option, the variable, the name in Rust, the field of `Values` with
+/// its type, and how to parse into it.
 macro_rules! settings {
     ($($variant:ident $option:literal $variable:literal $name:literal $field:ident: $type:ty = $parse:expr;)+) => {
         /// A setting that people can give as text. It displays its name in Rust.
@@ -43,7 +44,8 @@ macro_rules! settings {
             }
         }
 
-        /// The settings that have been given so far. [`settings`](Values::settings) adds the defaults.
+        /// The settings that have been given so far. [`settings`](Values::settings) adds the
+        /// defaults.
         #[cfg(feature = "replication")]
         #[derive(Clone, Debug, Default)]
         #[non_exhaustive]

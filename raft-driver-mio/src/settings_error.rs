@@ -1,4 +1,5 @@
-//! Invalid settings. An error holds its settings as data, so that a program can name them as its users know them.
+//! Invalid settings. An error holds its settings as data, so that a program can name them as its
+//! users know them.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -34,7 +35,8 @@ pub enum SettingsError {
     AloneWithPeers,
     /// The peers list this node's own id more than once.
     ListedTwice(NodeId),
-    /// The address of this peer has another IP version than the last field, on which the node listens.
+    /// The address of this peer has another IP version than the last field, on which the node
+    /// listens.
     PeerIpVersion(NodeId, SocketAddr, SocketAddr),
     /// The address of this peer is a wildcard, or has port 0.
     PeerWildcard(NodeId, SocketAddr),
@@ -48,7 +50,8 @@ pub enum SettingsError {
     KillDelay(Duration),
     /// Automatic scaling is on, but the start is not [`Start::Auto`](crate::Start::Auto).
     ScalingWithoutAuto,
-    /// Automatic scaling would remove a silent node too early: the configured time, and the minimum.
+    /// Automatic scaling would remove a silent node too early: the configured time, and the
+    /// minimum.
     ScalingTooFast(Duration, Duration),
     /// Automatic scaling is on, but this node does not know at which address the others reach it.
     ScalingWithoutAddress(NodeId),
@@ -62,7 +65,8 @@ pub enum SettingsError {
     Value(Setting, String),
     /// The settings contradict the data directory.
     Conflict(Conflict),
-    /// This [environment variable](crate::Settings::from_env) is missing or wrong. The second field has the cause and the remedy.
+    /// This [environment variable](crate::Settings::from_env) is missing or wrong. The second field
+    /// has the cause and the remedy.
     Variable(String, String),
 }
 

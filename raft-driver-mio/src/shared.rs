@@ -1,6 +1,7 @@
 //! The state that the node's thread publishes to other threads.
 //!
-//! No lock in this module is held across a blocking system call, because a slow disk must not extend a lease.
+//! No lock in this module is held across a blocking system call, because a slow disk must not
+//! extend a lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -20,8 +21,8 @@ use crate::status::{Leadership, ProgramStatus, Status};
 
 /// A running event loop refreshes the status within a heartbeat interval and this time.
 pub(crate) const MAX_STATUS_AGE: Duration = Duration::from_secs(2);
-/// A status is stale once it is this many election timeouts older than that. A slow write of the vote, for which the loop waits, must not
-/// count.
+/// A status is stale once it is this many election timeouts older than that. A slow write of the
+/// vote, for which the loop waits, must not count.
 const STALE_TIMEOUTS: u32 = 3;
 
 #[derive(Debug)]
@@ -44,7 +45,8 @@ struct Watched {
     key_remedy: Option<String>,
     /// The latest log position that the node has not seen yet.
     log_tail: Option<LogPosition>,
-    /// The error that stops the node. It is set before any waiter is released, and so before `status.stopped`.
+    /// The error that stops the node. It is set before any waiter is released, and so before
+    /// `status.stopped`.
     failure: Option<Arc<NodeError>>,
     /// The tasks that are waiting for a change, keyed by a unique number.
     tasks: BTreeMap<u64, Waker>,
@@ -67,13 +69,15 @@ impl Drop for Wait<'_> {
 /// The node's thread writes, other threads read.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    /// The end of the first lease after a lapse, in nanoseconds. The keeper has probably signalled the child meanwhile, but if this process
-    /// was suspended, the lease can return before the supervisor has learned that. So the child does not count until it is reported again.
+    /// The end of the first lease after a lapse, in nanoseconds. The keeper has probably signalled
+    /// the child meanwhile, but if this process was suspended, the lease can return before the
+    /// supervisor has learned that. So the child does not count until it is reported again.
     doubted_until: AtomicU64,
     view: Mutex<View>,
     /// Notified when the lease is extended or revoked.
     lease_changed: Condvar,
-    /// Whether any thread has ever waited on `lease_changed`. Otherwise notifying would waste a system call per heartbeat.
+    /// Whether any thread has ever waited on `lease_changed`. Otherwise notifying would waste a
+    /// system call per heartbeat.
     is_lease_watched: AtomicBool,
     /// Whether the node was asked to stop. Its thread may not have ended the lease yet.
     is_stopping: AtomicBool,
@@ -148,7 +152,8 @@ impl Shared {
         watched_fields(before) != watched_fields(view)
     }
 
-    /// Evaluates `f` on the latest view. The clock is read after locking, so that waiting for the lock cannot extend the lease.
+    /// Evaluates `f` on the latest view. The clock is read after locking, so that waiting for the
+    /// lock cannot extend the lease.
     pub(crate) fn with_view<T>(&self, f: impl FnOnce(&View, Duration) -> T) -> T {
         let view = lock(&self.view);
         f(&view, Instant::now().since_start())
@@ -180,7 +185,8 @@ impl Shared {
         self.is_stopping.store(true, Ordering::SeqCst);
     }
 
-    /// Like [`active`](Shared::active), but `None` while the application is idle or its child process is not running.
+    /// Like [`active`](Shared::active), but `None` while the application is idle or its child
+    /// process is not running.
     pub(crate) fn serving(&self) -> Option<(Term, Duration)> {
         self.serving_with(self.program().as_ref())
     }
@@ -275,7 +281,8 @@ impl Shared {
         })
     }
 
-    /// Waits at most `timeout` until the lease's term or expiry differs from `seen`. The returned lease may have expired.
+    /// Waits at most `timeout` until the lease's term or expiry differs from `seen`. The returned
+    /// lease may have expired.
     pub(crate) fn wait_lease(
         &self,
         seen: Option<(Term, Instant)>,
@@ -306,7 +313,8 @@ impl Shared {
             )
         };
         let mut watched = lock(&self.watched);
-        // A subscriber may have seen the status as stale, and be waiting for it to become ready again.
+        // A subscriber may have seen the status as stale, and be waiting for it to become ready
+        // again.
         watched.status.is_stale = watched.written.elapsed() > self.stale_after;
         let before = watched_fields(&watched.status);
         watched.status = Status {
@@ -355,7 +363,8 @@ impl Shared {
         .await
     }
 
-    /// Stores the latest log position. Returns true if the node must be woken, because it has already consumed the previous one.
+    /// Stores the latest log position. Returns true if the node must be woken, because it has
+    /// already consumed the previous one.
     pub(crate) fn set_log_tail(&self, last_log: LogPosition) -> Result<bool, Stopped> {
         let mut watched = lock(&self.watched);
         if watched.status.stopped {
@@ -368,7 +377,8 @@ impl Shared {
         lock(&self.watched).log_tail.take()
     }
 
-    /// Logs and stores the error that stops the node. Most programs never call `join`, so the log may be its only trace.
+    /// Logs and stores the error that stops the node. Most programs never call `join`, so the log
+    /// may be its only trace.
     pub(crate) fn fail(&self, error: NodeError) {
         let node = lock(&self.watched).status.node_id.0;
         let remedy = "fix the cause in the error, and restart the node";
@@ -402,7 +412,8 @@ impl Shared {
         // The lease may belong to another term if leadership changed after the status was copied.
         let is_same = |(term, _): &(Term, Duration)| *term == status.term;
         let lease = self.lease().filter(is_same);
-        // It is read once, so that a process that ends meanwhile does not leave `active` set without a pid.
+        // It is read once, so that a process that ends meanwhile does not leave `active` set
+        // without a pid.
         let program = self.program();
         let serving = self.serving_with(program.as_ref());
         Status {

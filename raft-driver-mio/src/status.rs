@@ -1,7 +1,7 @@
 //! The status of a running node, and its JSON representation.
 //!
-//! [`Handle::latest`](crate::Handle::latest) returns a [`Status`], and a [`Subscription`] waits for its changes. The other items are its
-//! parts.
+//! [`Handle::latest`](crate::Handle::latest) returns a [`Status`], and a [`Subscription`] waits for
+//! its changes. The other items are its parts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -24,17 +24,19 @@ pub use raft_replica::member::{Compared, ComparedMember, Comparison};
 pub use crate::health::{HealthState, ProgramHealth};
 pub use crate::subscription::Subscription;
 
-/// The schema version of [`Status`] in JSON. It increases when a field is removed or changes its meaning, but not when one is added.
+/// The schema version of [`Status`] in JSON. It increases when a field is removed or changes its
+/// meaning, but not when one is added.
 pub const STATUS_SCHEMA: u32 = 1;
 
-/// The status of a running node. Times are in seconds, and counters start at zero when the node starts.
+/// The status of a running node. Times are in seconds, and counters start at zero when the node
+/// starts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Status {
     /// [`STATUS_SCHEMA`].
     pub schema: u32,
-    /// A sequence number that increases with each change of the role, the term, the leader, the leadership, `handing_over` or
-    /// [readiness](Status::is_ready).
+    /// A sequence number that increases with each change of the role, the term, the leader, the
+    /// leadership, `handing_over` or [readiness](Status::is_ready).
     #[serde(default)]
     pub seq: u64,
     /// The cluster's name.
@@ -59,21 +61,23 @@ pub struct Status {
     pub role: RoleKind,
     /// Its term. The term of an active node is the fencing token.
     pub term: Term,
-    /// The leader of that term, if one is known and is not presumed to have failed. It may have failed nevertheless.
+    /// The leader of that term, if one is known and is not presumed to have failed. It may have
+    /// failed nevertheless.
     pub leader: Option<NodeId>,
     /// The address of that leader.
     pub leader_address: Option<SocketAddr>,
-    /// Whether this node acts as leader right now, as [`Handle::serving`](crate::Handle::serving) reports it, which is stricter than
-    /// [`Handle::active`](crate::Handle::active).
+    /// Whether this node acts as leader right now, as [`Handle::serving`](crate::Handle::serving)
+    /// reports it, which is stricter than [`Handle::active`](crate::Handle::active).
     pub active: bool,
-    /// The time left on the lease, or 0 without one. A leader with a lease is not yet active while the previous leader's work may still be
-    /// running.
+    /// The time left on the lease, or 0 without one. A leader with a lease is not yet active while
+    /// the previous leader's work may still be running.
     pub lease_remaining_seconds: f64,
     /// The latest heartbeat round in this term.
     pub round: Round,
     /// The node's vote in this term.
     pub voted_for: Option<NodeId>,
-    /// This node's current leadership. If its term changes, the previous leadership has ended. Omitted from JSON.
+    /// This node's current leadership. If its term changes, the previous leadership has ended.
+    /// Omitted from JSON.
     #[serde(skip)]
     pub leadership: Option<Leadership>,
     /// How the node's most recent leadership ended.
@@ -81,24 +85,28 @@ pub struct Status {
     pub lost: Option<Lost>,
     /// Whether an operator paused the node: it votes but does not campaign.
     pub paused: bool,
-    /// Whether the application is able to do a leader's work. If not, the node votes but does not campaign.
+    /// Whether the application is able to do a leader's work. If not, the node votes but does not
+    /// campaign.
     #[serde(default = "default_true")]
     pub fit: bool,
-    /// Whether a leadership transfer is pending. The application should stop its work, and then call
-    /// [`Handle::hand_over`](crate::Handle::hand_over). This is also set while the successor catches up on the log.
+    /// Whether a leadership transfer is pending. The application should stop its work, and then
+    /// call [`Handle::hand_over`](crate::Handle::hand_over). This is also set while the successor
+    /// catches up on the log.
     #[serde(default)]
     pub handing_over: bool,
-    /// Whether the node is a witness: it votes and stores all data like any voter, but does not campaign.
+    /// Whether the node is a witness: it votes and stores all data like any voter, but does not
+    /// campaign.
     pub witness: bool,
-    /// Whether the node is dropping all datagrams, after [`Handle::isolate`](crate::Handle::isolate).
+    /// Whether the node is dropping all datagrams, after
+    /// [`Handle::isolate`](crate::Handle::isolate).
     pub isolated: bool,
     /// Whether the node has stopped, which makes this its final status. Omitted from JSON.
     #[serde(skip)]
     pub stopped: bool,
     /// How long the node has been running.
     pub uptime_seconds: f64,
-    /// The age of the counters, of `log` and of `peers`. In a peer's report, it is the age of the whole report, and only there does it appear in
-    /// JSON.
+    /// The age of the counters, of `log` and of `peers`. In a peer's report, it is the age of the
+    /// whole report, and only there does it appear in JSON.
     #[serde(skip)]
     pub age_seconds: f64,
     /// Whether the node's thread had long stopped refreshing this status when it was read.
@@ -124,11 +132,13 @@ pub struct Status {
     /// The number of voters, including this node if it is one.
     #[serde(default)]
     pub voters: usize,
-    /// The number of voters, including this node if it is one, from which a datagram arrived within the last four election timeouts.
-    /// A leader counts only those that also respond to its heartbeats. Progress requires a majority.
+    /// The number of voters, including this node if it is one, from which a datagram arrived within
+    /// the last four election timeouts. A leader counts only those that also respond to its
+    /// heartbeats. Progress requires a majority.
     #[serde(default)]
     pub voters_reachable: usize,
-    /// An election timeout that would work, while the round trips between the voters are too long for the leader's lease.
+    /// An election timeout that would work, while the round trips between the voters are too long
+    /// for the leader's lease.
     #[serde(default)]
     pub needed_election_timeout_seconds: Option<f64>,
     /// How often the node has learned of a new leader.
@@ -137,13 +147,15 @@ pub struct Status {
     /// The outcomes of its campaigns.
     #[serde(default)]
     pub elections: Elections,
-    /// The child process that runs while this node is leader. `None` if there is none, as with `raft node`.
+    /// The child process that runs while this node is leader. `None` if there is none, as with
+    /// `raft node`.
     #[serde(default)]
     pub program: Option<ProgramStatus>,
     /// The results of that process's health check. `None` if it has none.
     #[serde(default)]
     pub program_health: Option<ProgramHealth>,
-    /// Whether the application [reports](crate::Handle::set_restoring) that a restore of its data is running or was interrupted.
+    /// Whether the application [reports](crate::Handle::set_restoring) that a restore of its data
+    /// is running or was interrupted.
     #[serde(default)]
     pub restoring: bool,
     /// The node's lasting problems.
@@ -217,10 +229,12 @@ impl Status {
             .is_some_and(|log| log.differing.contains(&self.node_id))
     }
 
-    /// Whether the node runs and knows a leader, and its log, if it has one, [is ready](LogStatus::is_ready). `/readyz` reports this.
+    /// Whether the node runs and knows a leader, and its log, if it has one, [is
+    /// ready](LogStatus::is_ready). `/readyz` reports this.
     ///
-    /// A status is not ready if it was [older](Status::age_seconds) than two seconds plus three election timeouts when it was read. The
-    /// node's thread then hangs, or this process was forked without it.
+    /// A status is not ready if it was [older](Status::age_seconds) than two seconds plus three
+    /// election timeouts when it was read. The node's thread then hangs, or this process was forked
+    /// without it.
     pub fn is_ready(&self) -> bool {
         !self.stopped
             && !self.is_stale
@@ -259,11 +273,12 @@ pub struct Leadership {
     pub term: Term,
     /// Whether the previous leader stopped all its work before it transferred leadership.
     pub predecessor_stopped: bool,
-    /// Whether a majority has acknowledged this leader, which starts its lease. The lease may have expired since, so check
-    /// [`Handle::lease`](crate::Handle::lease).
+    /// Whether a majority has acknowledged this leader, which starts its lease. The lease may have
+    /// expired since, so check [`Handle::lease`](crate::Handle::lease).
     pub confirmed: bool,
-    /// When this leader may start its work. Until then, the previous leader's work may still be running
-    /// ([`Settings::kill_delay`](crate::Settings::kill_delay)). Usually this is the time of the election.
+    /// When this leader may start its work. Until then, the previous leader's work may still be
+    /// running ([`Settings::kill_delay`](crate::Settings::kill_delay)). Usually this is the time of
+    /// the election.
     pub may_start: Instant,
 }
 
@@ -288,7 +303,8 @@ pub struct ProgramStatus {
     pub since_seconds: f64,
     /// How its last run ended.
     pub last_end: Option<ProgramEnd>,
-    /// Its last exit status, if it exited by itself or was asked to stop. This is 128+N if signal N killed it.
+    /// Its last exit status, if it exited by itself or was asked to stop. This is 128+N if signal N
+    /// killed it.
     pub last_status: Option<u8>,
     /// How often it has exited by itself or been unhealthy, and been scheduled for a restart.
     pub restarts: u64,
@@ -298,9 +314,11 @@ pub struct ProgramStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProgramEnd {
-    /// It exited by itself, or was stopped because it was [unhealthy](crate::status::HealthState::Unhealthy).
+    /// It exited by itself, or was stopped because it was
+    /// [unhealthy](crate::status::HealthState::Unhealthy).
     Exited,
-    /// It was asked to stop, because its node transferred leadership or shut down, or must run no program.
+    /// It was asked to stop, because its node transferred leadership or shut down, or must run no
+    /// program.
     Stopped,
     /// It was killed, because the lease expired.
     LeaseLost,
@@ -308,7 +326,8 @@ pub enum ProgramEnd {
     NotStarted,
 }
 
-// Fields added after the first release have defaults, so that the status of an older node can be parsed.
+// Fields added after the first release have defaults, so that the status of an older node can be
+// parsed.
 fn default_true() -> bool {
     true
 }
@@ -334,15 +353,17 @@ pub struct PeerStatus {
     /// The round-trip times of this node's heartbeats.
     #[serde(default)]
     pub rtt_seconds: Timings,
-    /// The peer's own status, from its latest response to [`Request::AskPeers`](crate::control::Request::AskPeers). Only some fields fit
-    /// into a datagram; the others have their default values.
+    /// The peer's own status, from its latest response to
+    /// [`Request::AskPeers`](crate::control::Request::AskPeers). Only some fields fit into a
+    /// datagram; the others have their default values.
     #[serde(default, with = "reported")]
     pub reported: Option<Status>,
 }
 
 impl From<&Status> for PeerReport {
     fn from(status: &Status) -> PeerReport {
-        // A node that has just resumed responds before it has noticed that it cannot kill its program, and a restore must not trust it.
+        // A node that has just resumed responds before it has noticed that it cannot kill its
+        // program, and a restore must not trust it.
         let has_overdue_program = !status.active
             && status
                 .program

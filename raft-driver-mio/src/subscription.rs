@@ -6,7 +6,8 @@ use std::time::Duration;
 use crate::shared::Shared;
 use crate::status::Status;
 
-/// A stream of a node's status changes. It may skip intermediate states, but always delivers the latest one.
+/// A stream of a node's status changes. It may skip intermediate states, but always delivers the
+/// latest one.
 #[derive(Clone, Debug)]
 pub struct Subscription {
     shared: Arc<Shared>,
@@ -18,8 +19,9 @@ impl Subscription {
         Subscription { shared, seen: None }
     }
 
-    /// Waits at most `timeout` for a status with a higher [`seq`](Status::seq) than the previous one. The first call returns immediately.
-    /// Returns `None` on timeout, or once the final status of a stopped node has been returned.
+    /// Waits at most `timeout` for a status with a higher [`seq`](Status::seq) than the previous
+    /// one. The first call returns immediately. Returns `None` on timeout, or once the final status
+    /// of a stopped node has been returned.
     pub fn wait_changed(&mut self, timeout: Duration) -> Option<Status> {
         let mut latest = self.shared.status();
         if let Some(seen) = self.seen
@@ -34,16 +36,17 @@ impl Subscription {
         Some(latest)
     }
 
-    /// Like [`wait_changed`](Subscription::wait_changed), but asynchronous and without a timeout. It works with any runtime, and is cancel
-    /// safe: if the future is dropped, the next call returns the change.
+    /// Like [`wait_changed`](Subscription::wait_changed), but asynchronous and without a timeout.
+    /// It works with any runtime, and is cancel safe: if the future is dropped, the next call
+    /// returns the change.
     pub async fn changed(&mut self) -> Option<Status> {
         let is_new = |status: &Status| (Some(status.seq) > self.seen).then_some(());
         Arc::clone(&self.shared).until(is_new).await.ok()?;
         self.wait_changed(Duration::ZERO)
     }
 
-    /// Waits at most `timeout` for a status that satisfies `condition`. Returns `None` on timeout, or if the node has stopped. States that
-    /// the subscription skips are not checked.
+    /// Waits at most `timeout` for a status that satisfies `condition`. Returns `None` on timeout,
+    /// or if the node has stopped. States that the subscription skips are not checked.
     pub fn wait_for(
         &mut self,
         timeout: Duration,

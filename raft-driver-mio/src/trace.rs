@@ -1,8 +1,9 @@
-//! Traces a node as JSON lines: each event and action of the core with its time, and the state after each event.
-//! The module `driver::trace` of raft-core describes the format, and `raft-sim view` renders it.
+//! Traces a node as JSON lines: each event and action of the core with its time, and the state
+//! after each event. The module `driver::trace` of raft-core describes the format, and
+//! `raft-sim view` renders it.
 //!
-//! A separate thread writes the file, because a slow disk must not stall the node. If that thread falls too far behind, records are
-//! dropped, and the trace says how many.
+//! A separate thread writes the file, because a slow disk must not stall the node. If that thread
+//! falls too far behind, records are dropped, and the trace says how many.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
@@ -84,7 +85,8 @@ impl Trace {
         }
     }
 
-    /// Returns false if the queue is full. After the writer has failed, records are silently discarded.
+    /// Returns false if the queue is full. After the writer has failed, records are silently
+    /// discarded.
     fn try_send(&self, what: What, state: Option<State>) -> bool {
         let record = Record {
             t: nanos(Instant::now().saturating_duration_since(self.began)),

@@ -1,5 +1,5 @@
-//! The node's thread, which runs a turn of the event loop and then sleeps until a socket or timer is ready. While it sleeps, other threads
-//! may run turns.
+//! The node's thread, which runs a turn of the event loop and then sleeps until a socket or timer
+//! is ready. While it sleeps, other threads may run turns.
 
 use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -20,7 +20,8 @@ struct Slot {
     wakes_at: Duration,
 }
 
-/// `poll` rounds its timeout up to this, so a deadline that moves forward by less is no reason to wake the thread.
+/// `poll` rounds its timeout up to this, so a deadline that moves forward by less is no reason to
+/// wake the thread.
 const POLL_RESOLUTION: Duration = Duration::from_millis(1);
 
 impl Turns for Mutex<Slot> {
@@ -34,7 +35,8 @@ impl Turns for Mutex<Slot> {
     }
 }
 
-/// Ensures that the driver is dropped on the node's thread, even after a panic, because dropping it joins the other threads.
+/// Ensures that the driver is dropped on the node's thread, even after a panic, because dropping it
+/// joins the other threads.
 struct Owner(Arc<Mutex<Slot>>);
 
 impl Drop for Owner {
@@ -59,8 +61,8 @@ pub(crate) fn run(mut driver: Driver, mut poll: Poll, wakeup: &Wakeup) {
     wakeup
         .node
         .get_or_init(|| Arc::downgrade(&owner.0) as Weak<dyn Turns>);
-    // The driver is dropped afterwards. That fails the pending calls, whose callers then look for the cause, and it waits for a state
-    // machine that may hang.
+    // The driver is dropped afterwards. That fails the pending calls, whose callers then look for
+    // the cause, and it waits for a state machine that may hang.
     match take_turns(&owner, &mut poll, wakeup) {
         Ok(()) => info!(event = "stopped", node),
         Err(error) => shared.fail(error),

@@ -8,7 +8,8 @@ use crate::error::StartError;
 /// For the error when [`spawn`] fails.
 pub(crate) const SPAWN: &str = "clone, which the node needs to start a thread";
 
-/// The stack size of threads that serialize or deserialize the state. Serde is recursive, and unused stack pages cost no memory.
+/// The stack size of threads that serialize or deserialize the state. Serde is recursive, and
+/// unused stack pages cost no memory.
 const STACK_SIZE: usize = 64 << 20;
 
 pub(crate) fn spawn(

@@ -1,4 +1,5 @@
-//! The integration tests of this crate form one binary, so that it is linked once and the tests can wait concurrently. See also `slow.rs`.
+//! The integration tests of this crate form one binary, so that it is linked once and the tests can
+//! wait concurrently. See also `slow.rs`.
 
 mod common;
 mod examples;

@@ -20,7 +20,8 @@ fn key_file(text: &str, mode: u32) -> KeyFile {
     let path = directory.path().join("key");
     fs::write(&path, text).unwrap();
     set_mode(&path, mode);
-    // Files that root owns follow a different rule, so change the owner. This fails, harmlessly, unless the test runs as root.
+    // Files that root owns follow a different rule, so change the owner. This fails, harmlessly,
+    // unless the test runs as root.
     #[cfg(unix)]
     let _ = std::os::unix::fs::chown(&path, Some(1), None);
     KeyFile {

@@ -345,8 +345,8 @@ fn a_file_that_is_far_too_long_is_refused() {
     assert!(matches!(error, StoreError::Damaged { .. }), "{error:?}");
 }
 
-/// To open a FIFO would block for ever. With a link to a missing file, `--init` says that there is state, and a start
-/// without it says that there is none.
+/// To open a FIFO would block for ever. With a link to a missing file, `--init` says that there is
+/// state, and a start without it says that there is none.
 #[test]
 #[cfg(unix)]
 fn special_files_in_place_of_the_state_or_the_lock_are_refused() {
@@ -388,7 +388,8 @@ fn a_node_keeps_its_voters_until_they_are_replaced() {
     assert_eq!(contents(directory.path()), before);
     open(directory.path(), me()).unwrap();
 
-    // New voters may know fewer terms, but no term may have two leaders. So the term grows beyond all earlier ones.
+    // New voters may know fewer terms, but no term may have two leaders. So the term grows beyond
+    // all earlier ones.
     let (store, found) = replace_voters(directory.path(), other()).unwrap();
     assert_eq!(
         (found.current_term, found.voted_for),

@@ -24,7 +24,8 @@ fn a_control_socket_is_refused_and_the_node_starts_without_it() {
 
 #[test]
 fn writing_and_reading_a_key_file_each_warn() {
-    // If another thread reaches the warning first, tracing turns it off until the next subscriber is created.
+    // If another thread reaches the warning first, tracing turns it off until the next subscriber
+    // is created.
     wait_until("both warn", || {
         let dir = directory();
         let [key, log] = ["key", "log"].map(|name| dir.path().join(name));

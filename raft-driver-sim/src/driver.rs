@@ -3,9 +3,9 @@
 //! An ordinary test cannot see a missing sync, because a killed process loses nothing that it has
 //! written. So the checker runs three or five copies of your [`Driver`] on simulated disks, which
 //! keep, lose or tear each unsynced write when the power fails. It also kills and pauses processes,
-//! fails writes and syncs, partitions the network, loses, duplicates and delays packets, and changes
-//! the members. Inputs and crashes fall between any two outputs, and crashes also between any two
-//! calls to the disk. One `Driver` serves all four ways to choose what happens:
+//! fails writes and syncs, partitions the network, loses, duplicates and delays packets, and
+//! changes the members. Inputs and crashes fall between any two outputs, and crashes also between
+//! any two calls to the disk. One `Driver` serves all four ways to choose what happens:
 //!
 //! | function | chooses |
 //! |---|---|
@@ -19,13 +19,15 @@
 //! - the reads and writes are linearizable;
 //! - each request gets exactly one reply, unless its node crashes, and a write that had
 //!   [no effect](Reply::NoEffect) is never applied;
-//! - a node restarts without an error, and remembers each term, vote and entry that it has confirmed;
-//! - a [database](Driver::applied) that stores its applied index never restarts behind its snapshot;
+//! - a node restarts without an error, and remembers each term, vote and entry that it has
+//!   confirmed;
+//! - a [database](Driver::applied) that stores its applied index never restarts behind its
+//!   snapshot;
 //! - after the faults, all nodes become voters, a write succeeds, and every node can read it;
 //! - all nodes then restart once more, after a power cut.
 //!
-//! After a failed write or sync, your driver should return the error or panic, and is then restarted.
-//! If it keeps running, the checker soon cuts its power, which reveals what it has lost.
+//! After a failed write or sync, your driver should return the error or panic, and is then
+//! restarted. If it keeps running, the checker soon cuts its power, which reveals what it has lost.
 //!
 //! The run of a seed ends with one of these drills, after which the cluster must recover again:
 //!
@@ -37,7 +39,8 @@
 //!
 //! # Example
 //!
-//! This driver is complete, except that its storage has no checksums: it writes all records to a new file at each sync.
+//! This driver is complete, except that its storage has no checksums: it writes all records to a
+//! new file at each sync.
 //!
 //! ```
 //! use std::time::Duration;
@@ -129,22 +132,27 @@
 //!
 //! # Storage
 //!
-//! [`SimDir`] has the methods of [`Dir`], and its files have those of [`File`]. `sync("")` makes the names in the directory durable, and
-//! until then a power cut can undo a creation or a rename.
+//! [`SimDir`] has the methods of [`Dir`], and its files have those of [`File`]. `sync("")` makes
+//! the names in the directory durable, and until then a power cut can undo a creation or a rename.
 //!
-//! A storage library can run on it if it lets you replace its file, as redb does with `StorageBackend`. [`File::read_at`] fills the whole
-//! buffer unless the file ends, and [`File::truncate`] also extends a file with zeros, like `set_len`. Open the file with [`Dir::open`]. At
-//! the [first start](Start::first), use [`Dir::create`] instead, and sync the directory.
+//! A storage library can run on it if it lets you replace its file, as redb does with
+//! `StorageBackend`. [`File::read_at`] fills the whole buffer unless the file ends, and
+//! [`File::truncate`] also extends a file with zeros, like `set_len`. Open the file with
+//! [`Dir::open`]. At the [first start](Start::first), use [`Dir::create`] instead, and sync the
+//! directory.
 //!
 //! # What it cannot see
 //!
-//! - Storage that bypasses the simulated disk, such as RocksDB, and the few lines that call the real file system.
+//! - Storage that bypasses the simulated disk, such as RocksDB, and the few lines that call the
+//!   real file system.
 //! - Your real transport and its authentication, your real threads, and a cached or drifting clock.
 //! - Commands of your state machine other than the one that appends a number.
 //! - The [operations](Operation) that your driver does not offer.
-//! - Errors of reads, a full disk, and damage to synced data, which a loader can mistake for a torn write.
+//! - Errors of reads, a full disk, and damage to synced data, which a loader can mistake for a torn
+//!   write.
 //! - A `Rewrite` that leaves the old records behind, which only wastes space.
-//! - A crash during the first start, and a program that bootstraps again after it has lost its files.
+//! - A crash during the first start, and a program that bootstraps again after it has lost its
+//!   files.
 
 mod bytes;
 mod checks;
@@ -186,13 +194,15 @@ pub use totals::Totals;
 /// The seeds for an ordinary test. They find each of the common mistakes many times over.
 pub const DEFAULT_SEEDS: Range<u64> = 0..100;
 
-/// Any error of a driver. It fails the check, unless a simulated crash or a failed write or sync has caused it.
+/// Any error of a driver. It fails the check, unless a simulated crash or a failed write or sync
+/// has caused it.
 pub type Error = Box<dyn std::error::Error>;
 
 /// Your loop and storage, as the checker runs them. One value is one process, and a crash drops it.
 ///
-/// The replicated state must be able to hold a list of numbers, for example as the value of one key. A seed replays only if the driver
-/// reads no real clock, draws no random numbers of its own, and starts no threads.
+/// The replicated state must be able to hold a list of numbers, for example as the value of one
+/// key. A seed replays only if the driver reads no real clock, draws no random numbers of its own,
+/// and starts no threads.
 pub trait Driver: Sized + 'static {
     /// The encoded state of a new cluster, in which the list is empty.
     fn initial_state() -> Vec<u8>;
@@ -206,14 +216,16 @@ pub trait Driver: Sized + 'static {
     /// Handles a request of a client. A later [`Output::Reply`] must have the same `id`.
     fn request(&mut self, id: u64, request: Request);
 
-    /// Executes one [`Next`](raft_core::Next), and returns its output if it has one. `now` is the time since the process started.
+    /// Executes one [`Next`](raft_core::Next), and returns its output if it has one. `now` is the
+    /// time since the process started.
     fn poll(&mut self, now: Duration) -> Result<Option<Output<Self>>, Error>;
 
     /// Returns [`Node::state`](raft_core::Node::state).
     fn state(&self) -> &State;
 
-    /// Handles an operation, and returns whether this driver offers it. [`Operation::apply_to`] does
-    /// most of the work. The [report](Totals::not_offered) names the operations that were declined.
+    /// Handles an operation, and returns whether this driver offers it. [`Operation::apply_to`]
+    /// does most of the work. The [report](Totals::not_offered) names the operations that were
+    /// declined.
     fn operate(&mut self, id: u64, operation: Operation) -> bool {
         let _ = (id, operation);
         false
@@ -232,8 +244,8 @@ pub trait Driver: Sized + 'static {
     }
 
     /// Returns the file that this state names, or an export of the database. The checker calls this
-    /// when another node gets the packet, which may be much later than the `Snapshot`, and even after
-    /// a restart. If the file is gone by then, return `None`, and the packet is lost.
+    /// when another node gets the packet, which may be much later than the `Snapshot`, and even
+    /// after a restart. If the file is gone by then, return `None`, and the packet is lost.
     fn export(&mut self, state: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         let _ = state;
         Err("a driver that `exports` must implement `export`".into())
@@ -258,17 +270,20 @@ pub trait Driver: Sized + 'static {
     }
 }
 
-/// What a process starts with. Pass `config`, `limits` and `seed` to [`Node::restore`](raft_core::Node::restore).
+/// What a process starts with. Pass `config`, `limits` and `seed` to
+/// [`Node::restore`](raft_core::Node::restore).
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Start {
     /// The id of the node, with the default options. In some runs its lease is zero.
     pub config: Config,
-    /// The limits of this run. They are mostly tiny, so that messages are split, snapshots travel in chunks, and logs are compacted.
+    /// The limits of this run. They are mostly tiny, so that messages are split, snapshots travel
+    /// in chunks, and logs are compacted.
     pub limits: Limits,
     /// A random seed.
     pub seed: u64,
-    /// At the first start, the record that bootstraps or joins. At a restart it is `None`, and the records come from the disk.
+    /// At the first start, the record that bootstraps or joins. At a restart it is `None`, and the
+    /// records come from the disk.
     pub first: Option<Record>,
     /// The data directory. It is empty at the first start.
     pub disk: SimDir,
@@ -313,13 +328,15 @@ pub enum Output<D> {
     Wait(Duration),
 }
 
-/// Work for another thread, such as a sync or the encoding of a snapshot. Jobs run in any order, and a crash cancels them.
+/// Work for another thread, such as a sync or the encoding of a snapshot. Jobs run in any order,
+/// and a crash cancels them.
 pub struct Job<D>(Box<dyn FnOnce() -> Result<Completion<D>, Error>>);
 
 type Completion<D> = Box<dyn FnOnce(&mut D)>;
 
 impl<D> Job<D> {
-    /// The checker calls `work` after a random delay, and `finish` with its result after another. It polls the driver meanwhile.
+    /// The checker calls `work` after a random delay, and `finish` with its result after another.
+    /// It polls the driver meanwhile.
     pub fn new<R: 'static>(
         work: impl FnOnce() -> Result<R, Error> + 'static,
         finish: impl FnOnce(&mut D, R) + 'static,

@@ -14,17 +14,19 @@ pub struct Operation<I, O> {
     pub input: I,
     /// When the request was sent.
     pub called: Time,
-    /// The response, and when it arrived. Without a response, the operation may have taken effect at any later time, or not at all.
+    /// The response, and when it arrived. Without a response, the operation may have taken effect
+    /// at any later time, or not at all.
     pub answer: Option<(O, Time)>,
 }
 
-/// Checks that a history is linearizable: that some order of the operations explains all responses, and has each operation take effect
-/// between its call and its response.
+/// Checks that a history is linearizable: that some order of the operations explains all responses,
+/// and has each operation take effect between its call and its response.
 ///
-/// `step` applies an operation to a state. It returns the next state, or `None` if the operation would have had a different response. The
-/// operations may be listed in any order, but the check is fastest if that is close to the order in which they took effect, such as the
-/// order of their responses. Check independent objects, such as the keys of a store, separately, because the time grows with the number of
-/// concurrent operations.
+/// `step` applies an operation to a state. It returns the next state, or `None` if the operation
+/// would have had a different response. The operations may be listed in any order, but the check is
+/// fastest if that is close to the order in which they took effect, such as the order of their
+/// responses. Check independent objects, such as the keys of a store, separately, because the time
+/// grows with the number of concurrent operations.
 ///
 /// ```
 /// use raft_driver_sim::{Operation, Time, linearizable};
@@ -61,7 +63,8 @@ pub fn linearizable<S: Clone + Hash, I, O>(
         .collect();
     by_response.sort_unstable();
 
-    // Wing and Gong's depth-first search. Each stack frame holds a state, and tracks which operations have been tried from it.
+    // Wing and Gong's depth-first search. Each stack frame holds a state, and tracks which
+    // operations have been tried from it.
     let mut done = vec![false; operations.len()];
     let mut stack = vec![Frame {
         state: initial,
@@ -81,7 +84,8 @@ pub fn linearizable<S: Clone + Hash, I, O>(
             return Ok(());
         };
         furthest = furthest.max((frame.responses, *first));
-        // Any operation that was called before the earliest unexplained response may take effect next.
+        // Any operation that was called before the earliest unexplained response may take effect
+        // next.
         frame.start += done[frame.start..].iter().take_while(|done| **done).count();
         let mut untried = frame.next.max(frame.start)..operations.len();
         let can_run = |index: &usize| !done[*index] && operations[*index].called <= *due;

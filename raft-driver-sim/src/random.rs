@@ -1,4 +1,5 @@
-//! A seeded random generator that produces the same numbers on every machine, which is what makes runs reproducible.
+//! A seeded random generator that produces the same numbers on every machine, which is what makes
+//! runs reproducible.
 
 use core::convert::Infallible;
 
@@ -14,8 +15,9 @@ fn split_mix(state: &mut u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Identifies an independent stream of random numbers. Each component has its own, so that a change to one component does not affect the
-/// others. For example, an extra message does not change any node's election timeouts.
+/// Identifies an independent stream of random numbers. Each component has its own, so that a change
+/// to one component does not affect the others. For example, an extra message does not change any
+/// node's election timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stream {
     /// The network.
@@ -70,7 +72,8 @@ impl Random {
         }
     }
 
-    /// Returns a number below `bound`, or 0 if `bound` is 0. It uses Lemire's multiplication, whose bias is at most `bound` / 2^64.
+    /// Returns a number below `bound`, or 0 if `bound` is 0. It uses Lemire's multiplication, whose
+    /// bias is at most `bound` / 2^64.
     #[inline]
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
@@ -82,7 +85,8 @@ impl Random {
         from + self.below(to.saturating_sub(from).saturating_add(1))
     }
 
-    /// Returns one of the items, or `None` if there is none. Sort those of a `HashMap` first, or a seed does not repeat its run.
+    /// Returns one of the items, or `None` if there is none. Sort those of a `HashMap` first, or a
+    /// seed does not repeat its run.
     #[doc(alias = "choose")]
     pub fn pick<T>(&mut self, items: impl IntoIterator<Item = T>) -> Option<T> {
         let items = Vec::from_iter(items);
@@ -90,7 +94,8 @@ impl Random {
         items.into_iter().nth(index as usize)
     }
 
-    /// Returns true with the given probability. It consumes no random number if the probability is 0 or 1.
+    /// Returns true with the given probability. It consumes no random number if the probability is
+    /// 0 or 1.
     #[inline]
     pub fn chance(&mut self, chance: Chance) -> bool {
         match chance.0 {

@@ -34,20 +34,24 @@ const NOT_DETERMINISTIC: &str = "the possible causes are:\n\
 const SKIP_NEEDS_DEFAULT: &str =
     "give each field with `skip_serializing_if` a #[serde(default)] that returns the omitted value";
 
-/// Runs a state machine on [simulated clusters](crate::cluster) of real members, one cluster per seed, while nodes crash, disks lose writes
-/// and the network drops, duplicates and reorders messages. It checks that
+/// Runs a state machine on [simulated clusters](crate::cluster) of real members, one cluster per
+/// seed, while nodes crash, disks lose writes and the network drops, duplicates and reorders
+/// messages. It checks that
 ///
-/// - the state is the same on all nodes after the same entry, as running members [compare](raft_replica::member::Admin::Compare) it: the
-///   order of maps and sets does not count, and all NaNs are equal;
-/// - each command is unchanged by serializing and deserializing it, and so is an image of the state with its stored results;
+/// - the state is the same on all nodes after the same entry, as running members
+///   [compare](raft_replica::member::Admin::Compare) it: the order of maps and sets does not count,
+///   and all NaNs are equal;
+/// - each command is unchanged by serializing and deserializing it, and so is an image of the state
+///   with its stored results;
 /// - each command is applied once and gets one result, however often it is retried;
-/// - the history is linearizable: a command that began after another was acknowledged is applied after it.
+/// - the history is linearizable: a command that began after another was acknowledged is applied
+///   after it.
 ///
-/// This is a shorthand for [`Check::run`], and prints the [`Coverage`]. Use [`Check`] to add invariants of your own, or if commands contain
-/// ids that the state machine hands out.
+/// This is a shorthand for [`Check::run`], and prints the [`Coverage`]. Use [`Check`] to add
+/// invariants of your own, or if commands contain ids that the state machine hands out.
 ///
-/// `command` generates a random command. A state machine that violates these invariants usually depends on a clock, a random number
-/// generator or the iteration order of a `HashMap`:
+/// `command` generates a random command. A state machine that violates these invariants usually
+/// depends on a clock, a random number generator or the iteration order of a `HashMap`:
 ///
 /// ```
 /// use std::collections::HashMap;
@@ -95,14 +99,17 @@ pub fn check<S: Storage + Clone>(
     check.seeds(seeds).run().map(Coverage::print)
 }
 
-/// Like [`check`], for a state machine that stores its state on disk. It is a shorthand for [`Check::on_disk`].
+/// Like [`check`], for a state machine that stores its state on disk. It is a shorthand for
+/// [`Check::on_disk`].
 ///
-/// `D` is the disk of a node, such as a temporary directory. Each run starts with empty disks. `open` opens the state machine from its
-/// disk, both initially and after a crash. Nodes save and crash at random entries, so a crash may occur between any two steps. The state
-/// must then be the one that was last [saved](Storage::save).
+/// `D` is the disk of a node, such as a temporary directory. Each run starts with empty disks.
+/// `open` opens the state machine from its disk, both initially and after a crash. Nodes save and
+/// crash at random entries, so a crash may occur between any two steps. The state must then be the
+/// one that was last [saved](Storage::save).
 ///
-/// Whenever states are saved or restored, they are compared by their [fingerprint](Storage::fingerprint), because the files of equal
-/// databases often differ. The default fingerprint ignores the order of bytes, so supply an exact one.
+/// Whenever states are saved or restored, they are compared by their
+/// [fingerprint](Storage::fingerprint), because the files of equal databases often differ. The
+/// default fingerprint ignores the order of bytes, so supply an exact one.
 ///
 /// # Errors
 ///
@@ -123,7 +130,8 @@ pub struct CheckFailure {
     pub seed: u64,
     /// Which invariant was violated, and how.
     pub explanation: String,
-    /// Everything that happened, for a [timeline](crate::timeline). It is empty if the failure was found without a cluster.
+    /// Everything that happened, for a [timeline](crate::timeline). It is empty if the failure was
+    /// found without a cluster.
     pub recording: Box<Recording>,
 }
 

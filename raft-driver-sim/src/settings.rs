@@ -10,17 +10,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::random::Chance;
 
-/// The settings of a [`World`](crate::World), which together with a seed determine a run. The nodes have the ids 0 to `nodes` - 1. All of
-/// them are voters, except for those in [`LogOptions::joining`].
+/// The settings of a [`World`](crate::World), which together with a seed determine a run. The nodes
+/// have the ids 0 to `nodes` - 1. All of them are voters, except for those in
+/// [`LogOptions::joining`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
-    /// The number of nodes, 1 to [`Membership::MAX_MEMBERS`](raft_core::Membership::MAX_MEMBERS). Default: 3.
+    /// The number of nodes, 1 to [`Membership::MAX_MEMBERS`](raft_core::Membership::MAX_MEMBERS).
+    /// Default: 3.
     pub nodes: usize,
     /// The options of every node that has no entry in `node_options`.
     pub options: Options,
     /// Options for individual nodes. Default: none. All nodes must use the same [`Protocol`].
     pub node_options: BTreeMap<NodeId, Options>,
-    /// The network conditions for requests (see [`MessageKind::is_request`](raft_core::message::MessageKind::is_request)).
+    /// The network conditions for requests (see
+    /// [`MessageKind::is_request`](raft_core::message::MessageKind::is_request)).
     pub requests: Conditions,
     /// The network conditions for responses.
     pub responses: Conditions,
@@ -29,14 +32,16 @@ pub struct Settings {
     /// Whether and how the nodes replicate a log. Default: they only elect leaders.
     #[serde(default)]
     pub log: Option<LogOptions>,
-    /// Whether heartbeats and granted votes reset the election timer (section 5.2 of the paper). Default: yes. If false, the simulated
-    /// driver ignores those resets, and a running election timer keeps its deadline. That makes leases unsafe, so use it only with
-    /// [`Protocol::Plain`].
+    /// Whether heartbeats and granted votes reset the election timer (section 5.2 of the paper).
+    /// Default: yes. If false, the simulated driver ignores those resets, and a running election
+    /// timer keeps its deadline. That makes leases unsafe, so use it only with [`Protocol::Plain`].
     pub postponing: bool,
-    /// A factor by which the simulated driver multiplies the heartbeat interval. Default: 1. Use it to see what happens when the interval
-    /// exceeds a third of the election timeout, which the core does not accept as a configuration.
+    /// A factor by which the simulated driver multiplies the heartbeat interval. Default: 1. Use it
+    /// to see what happens when the interval exceeds a third of the election timeout, which the
+    /// core does not accept as a configuration.
     pub heartbeat_stretch: u32,
-    /// Whether all nodes get the same random numbers, and therefore the same election timeouts. Default: no.
+    /// Whether all nodes get the same random numbers, and therefore the same election timeouts.
+    /// Default: no.
     pub same_draws: bool,
     /// Whether invariants are checked after every step. Default: yes.
     pub check: bool,
@@ -98,14 +103,16 @@ impl Settings {
     }
 }
 
-/// The duration of leases with these options, in whole microseconds: the configured one, or 0.8 T. Plain Raft has none, and zero means none.
+/// The duration of leases with these options, in whole microseconds: the configured one, or 0.8 T.
+/// Plain Raft has none, and zero means none.
 pub(crate) fn lease(options: &Options) -> Option<Duration> {
     let lease = options.lease.unwrap_or(options.election_timeout * 4 / 5);
     let lease = Duration::from_micros(lease.as_micros() as u64);
     (options.protocol == Protocol::Standard && !lease.is_zero()).then_some(lease)
 }
 
-/// The delays and faults of a network. Each message has its own delay, so messages can be reordered.
+/// The delays and faults of a network. Each message has its own delay, so messages can be
+/// reordered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conditions {
     /// The shortest delay.
@@ -172,13 +179,15 @@ impl Default for Conditions {
 /// How the nodes replicate and compact their log, and how clients load it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogOptions {
-    /// How many nodes, those with the highest ids, are not initial members. They wait until they are added. Default: 0.
+    /// How many nodes, those with the highest ids, are not initial members. They wait until they
+    /// are added. Default: 0.
     pub joining: usize,
     /// The number of committed entries between two snapshots. Default: no snapshots.
     pub snapshot_every: Option<u64>,
     /// How many entries that its snapshot covers a node keeps in its log. Default: 0.
     pub keep: u64,
-    /// The interval at which clients send a command and a read to every node that believes it is the leader. Default: never.
+    /// The interval at which clients send a command and a read to every node that believes it is
+    /// the leader. Default: never.
     pub propose_every: Option<Duration>,
     /// The longest duration of a log sync. Default: as in [`Settings::disk`].
     pub sync_max: Option<Duration>,
@@ -227,7 +236,7 @@ pub enum Syncing {
     Blocks,
     /// The node keeps handling events, but the resulting actions wait for the sync.
     Pipelines,
-    /// The node continues as if the write were already durable, like a disk that acknowledges a sync too early. This violates the core's
-    /// contract, so the checker will find lost votes.
+    /// The node continues as if the write were already durable, like a disk that acknowledges a
+    /// sync too early. This violates the core's contract, so the checker will find lost votes.
     IsIgnored,
 }

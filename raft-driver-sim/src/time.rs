@@ -1,4 +1,5 @@
-//! Simulated time and the readings of node clocks. They are separate types, so that code cannot confuse true time with a drifting clock.
+//! Simulated time and the readings of node clocks. They are separate types, so that code cannot
+//! confuse true time with a drifting clock.
 
 use core::fmt;
 use core::ops::{Add, AddAssign, Sub};
@@ -61,12 +62,14 @@ macro_rules! nanoseconds {
 }
 
 nanoseconds! {
-    /// Simulated time, in nanoseconds since the start of the run. Nodes cannot observe it: they have only their [`LocalTime`].
+    /// Simulated time, in nanoseconds since the start of the run. Nodes cannot observe it: they
+    /// have only their [`LocalTime`].
     Time
 }
 
 nanoseconds! {
-    /// A reading of a machine's monotonic clock, in nanoseconds. The clock keeps running while the node is down.
+    /// A reading of a machine's monotonic clock, in nanoseconds. The clock keeps running while the
+    /// node is down.
     LocalTime
 }
 

@@ -1,4 +1,5 @@
-//! `Check` reaches the code behind random ids and timers, finds broken invariants, and says what it has covered.
+//! `Check` reaches the code behind random ids and timers, finds broken invariants, and says what it
+//! has covered.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
@@ -37,7 +38,8 @@ enum Bug {
     MigratesInHashOrder,
 }
 
-/// Version 2 also lists the booked seats. The bug is part of the state, so that all tests share two types.
+/// Version 2 also lists the booked seats. The bug is part of the state, so that all tests share two
+/// types.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Hall<const VERSION: u32> {
     bug: Bug,
@@ -203,7 +205,8 @@ fn a_bug_is_reported_with_a_short_list_of_commands_in_ci() {
     ] {
         let text = hall::<2>(bug).run().unwrap_err().to_string();
         assert!(text.contains(name) && text.contains("(seed "), "{text}");
-        // A bug in the first commands of a cluster shows only with the next one, once version 2 is active.
+        // A bug in the first commands of a cluster shows only with the next one, once version 2 is
+        // active.
         let listed = text.matches(" at index ").count();
         assert!((commands..=commands + 1).contains(&listed), "{text}");
     }

@@ -40,7 +40,8 @@ enum Mistake {
 #[derive(Clone, Default)]
 struct Place(Rc<RefCell<(Rows, Progress)>>);
 
-/// What the members of the simulated clusters have done to databases that had applied commands since they were opened.
+/// What the members of the simulated clusters have done to databases that had applied commands
+/// since they were opened.
 #[derive(Default)]
 struct Counts {
     imports: Cell<u32>,

@@ -58,7 +58,8 @@ fn old_command(random: &mut Random) -> OldCommand {
     }
 }
 
-/// Version 2 counts the sales, limits deliveries, clears its shelves every night, and wraps its results.
+/// Version 2 counts the sales, limits deliveries, clears its shelves every night, and wraps its
+/// results.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct New<const VERSION: u32> {
     stock: BTreeMap<u8, u64>,
@@ -87,7 +88,8 @@ enum Mistake {
 use Mistake::*;
 
 thread_local! {
-    /// It cannot be in the state, which the binaries exchange. As a parameter of the type, each one would compile the whole check again.
+    /// It cannot be in the state, which the binaries exchange. As a parameter of the type, each one
+    /// would compile the whole check again.
     static MISTAKE: Cell<Option<Mistake>> = const { Cell::new(None) };
 }
 

@@ -1,4 +1,5 @@
-//! The check of an upgrade finds changes that no generated value shows, gives a true remedy for serde's attributes, and passes a hotfix.
+//! The check of an upgrade finds changes that no generated value shows, gives a true remedy for
+//! serde's attributes, and passes a hotfix.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

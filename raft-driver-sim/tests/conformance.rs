@@ -3,7 +3,8 @@
 use raft_driver_sim::campaign::conformance::{run, sample};
 use raft_driver_sim::explore::{Bounds, Walk, walk};
 
-/// These tests fail only if the specification is violated, so that `mutants/run.py` shows which planted bugs that checker finds by itself.
+/// These tests fail only if the specification is violated, so that `mutants/run.py` shows which
+/// planted bugs that checker finds by itself.
 mod follows {
     use std::ops::RangeInclusive;
 

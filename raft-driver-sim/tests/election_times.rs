@@ -1,8 +1,9 @@
-//! Election times in the simulator agree with the computed distributions within three standard deviations.
+//! Election times in the simulator agree with the computed distributions within three standard
+//! deviations.
 //!
-//! Timeouts are uniform in [T, 2T). The first of n timeouts is T + T/(n+1) on average, and later than T + x T with
-//! chance (1 - x)^n. The distance of the k-th to the first, as a share of T, has the distribution Beta(k - 1, n - k +
-//! 2).
+//! Timeouts are uniform in [T, 2T). The first of n timeouts is T + T/(n+1) on average, and later
+//! than T + x T with chance (1 - x)^n. The distance of the k-th to the first, as a share of T, has
+//! the distribution Beta(k - 1, n - k + 2).
 
 use std::time::Duration;
 
@@ -119,8 +120,9 @@ fn timeouts_have_their_computed_distribution_in_ci() {
     }
 }
 
-/// Every message takes d. The first candidate gets the votes of all nodes that time out more than d after it. With a majority of m out of
-/// n, it loses if n - m + 1 others time out within d, that is, if the (n - m + 2)th node to time out does.
+/// Every message takes d. The first candidate gets the votes of all nodes that time out more than d
+/// after it. With a majority of m out of n, it loses if n - m + 1 others time out within d, that
+/// is, if the (n - m + 2)th node to time out does.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn split_votes_have_their_computed_frequency_in_ci() {

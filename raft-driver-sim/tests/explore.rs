@@ -1,8 +1,9 @@
 //! Exhaustive searches within small bounds, and tests of the explorer itself.
 //!
-//! `explore-counts.txt` records the number of states for each set of bounds, so any change in the core's behaviour shows up as a changed
-//! count. Larger searches take minutes and gigabytes. Run them with
-//! `cargo test --release -p raft-driver-sim-tests --test all explore:: -- --ignored --nocapture`.
+//! `explore-counts.txt` records the number of states for each set of bounds, so any change in the
+//! core's behaviour shows up as a changed count. Larger searches take minutes and gigabytes. Run
+//! them with `cargo test --release -p raft-driver-sim-tests --test all explore:: -- --ignored
+//! --nocapture`.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;

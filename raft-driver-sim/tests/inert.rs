@@ -1,6 +1,8 @@
-//! A state machine that ignores its commands, for tests that only change the type of a state or of a command.
+//! A state machine that ignores its commands, for tests that only change the type of a state or of
+//! a command.
 //!
-//! Each type of state machine compiles the whole check again. So there are only two, and a sample decides at run time what they read.
+//! Each type of state machine compiles the whole check again. So there are only two, and a sample
+//! decides at run time what they read.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

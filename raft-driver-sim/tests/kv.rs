@@ -19,7 +19,8 @@ fn replies_are_linearizable_and_keys_expire_in_time() {
     assert!(has_shortage);
 }
 
-/// In these runs, a member stops within the first second, and its service cannot close all connections at once.
+/// In these runs, a member stops within the first second, and its service cannot close all
+/// connections at once.
 #[test]
 fn time_passes_while_a_stopped_member_waits_for_its_clients() {
     for seed in [209_131_950_319_670, 209_131_950_320_513] {

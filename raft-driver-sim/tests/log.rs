@@ -85,8 +85,9 @@ fn logs_survive_crashes_loss_and_slow_disks() {
     }
 }
 
-// A leader's message for entry i waits for a slow write, while the next leader replaces entry i in that node's log. If the message were
-// still sent, a node that follows the old leader would receive the new entry under the old term.
+// A leader's message for entry i waits for a slow write, while the next leader replaces entry i in
+// that node's log. If the message were still sent, a node that follows the old leader would receive
+// the new entry under the old term.
 #[test]
 fn a_former_leader_does_not_send_replaced_entries() {
     let mut replaced = 0;

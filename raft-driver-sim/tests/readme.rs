@@ -1,4 +1,5 @@
-//! Runs the test of the manual's first program. The tests of `raft-driver-mio` check that these files match the manual.
+//! Runs the test of the manual's first program. The tests of `raft-driver-mio` check that these
+//! files match the manual.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Checks the scorecard results in `raft-driver-mio/docs/reference/comparison.md`, with fewer seeds.
+//! Checks the scorecard results in `raft-driver-mio/docs/reference/comparison.md`, with fewer
+//! seeds.
 
 use std::sync::LazyLock;
 
@@ -77,7 +78,8 @@ fn every_bad_network_has_a_stable_leader_with_a_majority_in_ci() {
         assert!(value(row, "terms grown") <= 2.0, "{row}");
     }
     assert_eq!(networks, 8);
-    // The measurement does detect problems: plain Raft keeps a leader that cannot receive, and changes leaders on a chain.
+    // The measurement does detect problems: plain Raft keeps a leader that cannot receive, and
+    // changes leaders on a chain.
     let plain = Card::measure(&Ours(Protocol::Plain), SIZES);
     let deaf = row(&plain, "S7");
     assert_eq!(value(deaf, "available in the second half (%)"), 0.0);

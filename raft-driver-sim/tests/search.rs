@@ -1,5 +1,5 @@
-//! The search over complete members. `.ci/run` searches two scenarios exhaustively and samples every fault in the others, and
-//! `raft-sim explore --members` searches all of them exhaustively.
+//! The search over complete members. `.ci/run` searches two scenarios exhaustively and samples
+//! every fault in the others, and `raft-sim explore --members` searches all of them exhaustively.
 
 use raft_driver_sim::check_every_fault;
 use raft_driver_sim::cluster::search::Search;

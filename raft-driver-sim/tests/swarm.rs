@@ -1,4 +1,5 @@
-//! Random clusters under random faults keep all invariants, and elect a stable leader after the faults.
+//! Random clusters under random faults keep all invariants, and elect a stable leader after the
+//! faults.
 
 use raft_driver_sim::Chance;
 use raft_driver_sim::campaign::scenario::{NodeFault, Step};
@@ -23,7 +24,8 @@ fn clusters_keep_the_invariants_and_recover_from_all_faults() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_follower_that_is_about_to_campaign_does_not_count_as_recovered_in_ci() {
-    // The link heals when the follower has heard nothing for up to 2T. It may campaign before a heartbeat arrives.
+    // The link heals when the follower has heard nothing for up to 2T. It may campaign before a
+    // heartbeat arrives.
     for tenths in 1..=20 {
         for seed in 0..10 {
             let mut swarm = Swarm::with_nodes(seed, 2);

@@ -1,4 +1,5 @@
-//! One state machine for the tests of the checks. Each further type would compile a whole member again, so its flaw is a value.
+//! One state machine for the tests of the checks. Each further type would compile a whole member
+//! again, so its flaw is a value.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashSet};

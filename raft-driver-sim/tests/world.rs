@@ -91,7 +91,8 @@ fn the_network_does_not_change_the_timers_of_nodes() {
 
 #[test]
 fn no_crash_during_an_election_loses_a_vote() {
-    // Each node crashes before its first, second … action and restarts at once. The checker knows every sent vote.
+    // Each node crashes before its first, second … action and restarts at once. The checker knows
+    // every sent vote.
     let settings = Settings {
         disk: DiskOptions {
             sync_max: 5 * MS,

@@ -196,7 +196,8 @@ impl Pair {
         );
     }
 
-    /// A leader commits exactly what Figure 2 commits. A follower may know more, and a new leader remembers that.
+    /// A leader commits exactly what Figure 2 commits. A follower may know more, and a new leader
+    /// remembers that.
     pub(super) fn compare_commit(&self) {
         let commit = self.raft.state().commit().0;
         let model = &self.model;

@@ -1,14 +1,17 @@
-//! Compares nodes that run plain Raft with a model of the paper's Figure 2. Both receive the same events. They must send the same messages
-//! and reach the same state: terms, votes, leaders, logs and committed entries.
+//! Compares nodes that run plain Raft with a model of the paper's Figure 2. Both receive the same
+//! events. They must send the same messages and reach the same state: terms, votes, leaders, logs
+//! and committed entries.
 //!
-//! Each message may arrive at any time, repeatedly or never. Timers fire in any order. Nodes crash after any of their
-//! actions, and a write may tear.
+//! Each message may arrive at any time, repeatedly or never. Timers fire in any order. Nodes crash
+//! after any of their actions, and a write may tear.
 //!
 //! The code and the model differ on purpose in four points:
-//! - The code chooses other values of nextIndex, so it sends AppendEntries at other times. Each of these messages must be one that the
-//!   model could send, and the follower's response must be the model's.
-//! - A follower in the code remembers how far it has verified its log against this leader's. It may acknowledge a later entry than the last
-//!   one in the request, and may know of more committed entries. All of them must be the leader's.
+//! - The code chooses other values of nextIndex, so it sends AppendEntries at other times. Each of
+//!   these messages must be one that the model could send, and the follower's response must be the
+//!   model's.
+//! - A follower in the code remembers how far it has verified its log against this leader's. It may
+//!   acknowledge a later entry than the last one in the request, and may know of more committed
+//!   entries. All of them must be the leader's.
 //! - A follower does not respond to a message that only advances its commit index.
 //! - A leader steps down if no majority acknowledges its entries.
 
@@ -304,8 +307,9 @@ impl<O: Observer> Cluster<O> {
         }
     }
 
-    /// "If a log entry is committed in a given term, then that entry will be present in the logs of the leaders for all
-    /// higher-numbered terms." A late vote can still elect the leader of a lower term, which need not have it.
+    /// "If a log entry is committed in a given term, then that entry will be present in the logs of
+    /// the leaders for all higher-numbered terms." A late vote can still elect the leader of a
+    /// lower term, which need not have it.
     fn check_leader_completeness(&self) {
         for (term, (id, log)) in &self.leaders {
             let lengths = self.commits.range(..term).map(|(_, length)| *length);
@@ -353,7 +357,8 @@ impl<O: Observer> Cluster<O> {
         }
     }
 
-    /// After all actions, the disk holds the model's state, and the model applies what is committed.
+    /// After all actions, the disk holds the model's state, and the model applies what is
+    /// committed.
     fn check_applied(&mut self, index: usize) {
         let Pair { disk, model, .. } = &mut self.pairs[index];
         let state = (

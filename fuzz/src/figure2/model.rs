@@ -1,10 +1,11 @@
-//! The rules of the paper's Figure 2, written from the paper, in its words and order. No pre-vote, no leases, no rounds, no
-//! timers, no snapshots.
+//! The rules of the paper's Figure 2, written from the paper, in its words and order. No pre-vote,
+//! no leases, no rounds, no timers, no snapshots.
 //!
 //! Four rules are ours:
 //! - A server that knows the leader of its term votes for no other server in that term.
 //! - A heartbeat says nothing about the log.
-//! - A candidate or leader that receives entries from another leader only becomes a follower. The leader resends the entries.
+//! - A candidate or leader that receives entries from another leader only becomes a follower. The
+//!   leader resends the entries.
 //! - A new leader appends an entry at once (section 8).
 //!
 //! nextIndex is missing: any value above matchIndex is right, and a bad one only costs time.
@@ -53,7 +54,8 @@ pub(super) enum Rpc {
         entries: Vec<Entry>,
         leader_commit: u64,
     },
-    /// The result names the last entry that is known to be equal, because it does not carry its request.
+    /// The result names the last entry that is known to be equal, because it does not carry its
+    /// request.
     AppendEntriesResult {
         term: u64,
         success: bool,
@@ -137,7 +139,8 @@ impl Server {
 
     pub(super) fn receive(&mut self, from: Id, rpc: Rpc) -> Vec<(Id, Rpc)> {
         let was = self.is;
-        // "If RPC request or response contains term T > currentTerm: set currentTerm = T, convert to follower."
+        // "If RPC request or response contains term T > currentTerm: set currentTerm = T, convert
+        // to follower."
         if rpc.term() > self.current_term {
             self.current_term = rpc.term();
             self.voted_for = None;
@@ -189,7 +192,8 @@ impl Server {
                 let match_index = prev_log_index + entries.len() as u64;
                 if appended {
                     self.append(prev_log_index, &entries);
-                    // "5. If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index of last new entry)."
+                    // "5. If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index
+                    // of last new entry)."
                     self.commit_index = self.commit_index.max(leader_commit.min(match_index));
                 }
                 let result = Rpc::AppendEntriesResult {
@@ -216,8 +220,9 @@ impl Server {
         }
     }
 
-    /// "3. If an existing entry conflicts with a new one (same index but different terms), delete the existing entry and all
-    /// that follow it. 4. Append any new entries not already in the log."
+    /// "3. If an existing entry conflicts with a new one (same index but different terms), delete
+    /// the existing entry and all that follow it. 4. Append any new entries not already in the
+    /// log."
     fn append(&mut self, prev_log_index: u64, entries: &[Entry]) {
         for (index, entry) in (prev_log_index + 1..).zip(entries) {
             if self.term_at(index).is_some_and(|term| term != entry.term) {
@@ -229,8 +234,8 @@ impl Server {
         }
     }
 
-    /// "1. Reply false if term < currentTerm. 2. If votedFor is null or candidateId, and candidate's log is at least as
-    /// up-to-date as receiver's log, grant vote."
+    /// "1. Reply false if term < currentTerm. 2. If votedFor is null or candidateId, and
+    /// candidate's log is at least as up-to-date as receiver's log, grant vote."
     fn grants(&self, candidate: Id, term: u64, last_index: u64, last_term: u64) -> bool {
         if term < self.current_term {
             return false;
@@ -241,8 +246,9 @@ impl Server {
         if self.leader.is_some_and(|id| id != candidate) {
             return false;
         }
-        // "If the logs have last entries with different terms, then the log with the later term is more up-to-date.
-        // If the logs end with the same term, then whichever log is longer is more up-to-date."
+        // "If the logs have last entries with different terms, then the log with the later term is
+        // more up-to-date. If the logs end with the same term, then whichever log is longer is more
+        // up-to-date."
         let own_term = self.term_at(self.last_index()).unwrap_or_default();
         if last_term != own_term {
             last_term > own_term
@@ -251,8 +257,8 @@ impl Server {
         }
     }
 
-    /// "On conversion to candidate, start election: increment currentTerm, vote for self, reset election timer, send
-    /// RequestVote RPCs to all other servers."
+    /// "On conversion to candidate, start election: increment currentTerm, vote for self, reset
+    /// election timer, send RequestVote RPCs to all other servers."
     pub(super) fn election_timeout_elapses(&mut self) -> Vec<(Id, Rpc)> {
         self.current_term += 1;
         self.voted_for = Some(self.id);
@@ -269,8 +275,8 @@ impl Server {
         })
     }
 
-    /// "If votes received from majority of servers: become leader." "Upon election: send initial empty AppendEntries
-    /// RPCs."
+    /// "If votes received from majority of servers: become leader." "Upon election: send initial
+    /// empty AppendEntries RPCs."
     fn lead_if_elected(&mut self) -> Vec<(Id, Rpc)> {
         if self.is != Is::Candidate || 2 * self.votes.len() as u64 <= self.servers {
             return Vec::new();
@@ -298,8 +304,8 @@ impl Server {
         }
     }
 
-    /// "If there exists an N such that N > commitIndex, a majority of matchIndex\[i\] >= N, and log\[N\].term ==
-    /// currentTerm: set commitIndex = N."
+    /// "If there exists an N such that N > commitIndex, a majority of matchIndex\[i\] >= N, and
+    /// log\[N\].term == currentTerm: set commitIndex = N."
     fn commit(&mut self) {
         let majority_has = |n: &u64| {
             let others = self.match_index.values().filter(|index| *index >= n);
@@ -310,7 +316,8 @@ impl Server {
         self.commit_index = n.unwrap_or(self.commit_index);
     }
 
-    /// "If commitIndex > lastApplied: increment lastApplied, apply log\[lastApplied\] to state machine."
+    /// "If commitIndex > lastApplied: increment lastApplied, apply log\[lastApplied\] to state
+    /// machine."
     pub(super) fn apply(&mut self) -> Option<(u64, Entry)> {
         if self.commit_index <= self.last_applied {
             return None;
@@ -320,8 +327,8 @@ impl Server {
         Some((self.last_applied, *entry.expect("a committed entry")))
     }
 
-    /// Whether a leader may send this AppendEntries RPC: for any nextIndex above matchIndex, "with log entries starting at
-    /// nextIndex".
+    /// Whether a leader may send this AppendEntries RPC: for any nextIndex above matchIndex, "with
+    /// log entries starting at nextIndex".
     pub(super) fn may_send(&self, to: Id, rpc: &Rpc) -> bool {
         let Rpc::AppendEntries {
             term,

@@ -1,4 +1,5 @@
-//! The commands of the store. Each line of an input is a command, and an empty line lets a second pass.
+//! The commands of the store. Each line of an input is a command, and an empty line lets a second
+//! pass.
 
 use raft_kv::{Limits, Store};
 use raft_replica::StateMachine;

@@ -1,4 +1,5 @@
-//! The store's own decoders of log entries and snapshots, against serde. Unlike for the other targets of the store, an input is MessagePack.
+//! The store's own decoders of log entries and snapshots, against serde. Unlike for the other
+//! targets of the store, an input is MessagePack.
 
 use std::io::Read;
 

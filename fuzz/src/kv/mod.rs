@@ -1,4 +1,5 @@
-//! The key/value store, as a client reaches it. Inputs are text, so that seeds can be read and written.
+//! The key/value store, as a client reaches it. Inputs are text, so that seeds can be read and
+//! written.
 
 pub mod commands;
 pub mod decoders;

@@ -38,7 +38,8 @@ pub fn check(bytes: &[u8]) {
     }
 }
 
-/// The member refuses all reads and writes, so no response depends on how commands share log entries.
+/// The member refuses all reads and writes, so no response depends on how commands share log
+/// entries.
 fn converse(limits: Limits, bytes: &[u8], packet: usize) -> Vec<Response> {
     let mut client = connect(limits);
     let mut output = Vec::new();

@@ -9,7 +9,8 @@ use super::wire::Response;
 const RELEASE: &str = "if redis . call ( 'get' , KEYS [ 1 ] ) == ARGV [ 1 ] then \
                        return redis . call ( 'del' , KEYS [ 1 ] ) else return 0 end";
 
-/// Checks the bytes as a script, and as a choice of spellings for the usual script that releases a lock.
+/// Checks the bytes as a script, and as a choice of spellings for the usual script that releases a
+/// lock.
 pub fn check(script: &[u8]) {
     let held = member_with_lock().keys();
     let (_, keys) = run(member_with_lock(), b"EVAL", script, b"intruder");

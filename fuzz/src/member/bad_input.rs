@@ -11,7 +11,8 @@ use super::node::{Condition, ELECTION_TIMEOUT, NODES};
 use super::prepared::Prepared;
 use super::step::Step;
 
-/// The steps between forged packets. None of them restarts a node, so the final restart sees every file that was written.
+/// The steps between forged packets. None of them restarts a node, so the final restart sees every
+/// file that was written.
 const HONEST_STEPS: [Step; 5] = [
     Step::Run,
     Step::Advance,
@@ -20,8 +21,8 @@ const HONEST_STEPS: [Step; 5] = [
     Step::Read,
 ];
 
-/// Each record has a byte for its kind and one for its argument. A forgery continues with a length and that many bytes, and a
-/// corruption with an offset, a length and that many bytes.
+/// Each record has a byte for its kind and one for its argument. A forgery continues with a length
+/// and that many bytes, and a corruption with an offset, a length and that many bytes.
 pub(super) fn forge_packets(disks: Prepared, input: &[u8]) -> Cluster {
     let mut cluster = disks.cluster();
     let mut input = Unstructured::new(input);
@@ -70,7 +71,8 @@ fn forge(cluster: &mut Cluster, route: u8, bytes: &[u8]) {
     }
 }
 
-/// Without the cluster id and the process, a packet reaches only the parsers of headers and handshakes.
+/// Without the cluster id and the process, a packet reaches only the parsers of headers and
+/// handshakes.
 fn with_header(packet: Packet, cluster_id: u64, process: [u8; 8]) -> Packet {
     let body = &packet.to_bytes()[1..];
     let content = [
@@ -89,7 +91,8 @@ fn with_header(packet: Packet, cluster_id: u64, process: [u8; 8]) -> Packet {
     }
 }
 
-/// Overwrites a part of a packet in flight. The rest stays valid, so it gets further than a forged packet.
+/// Overwrites a part of a packet in flight. The rest stays valid, so it gets further than a forged
+/// packet.
 fn corrupt(cluster: &mut Cluster, choice: u8, offset: usize, bytes: &[u8]) {
     if let Some(position) = cluster.network.select(choice)
         && let Payload::Packet(packet) = &mut cluster.network.in_flight[position].payload
@@ -106,7 +109,8 @@ fn corrupt(cluster: &mut Cluster, choice: u8, offset: usize, bytes: &[u8]) {
     }
 }
 
-/// Each record has a byte for the file, two for the offset, a length and that many bytes. Without bytes, it truncates the file.
+/// Each record has a byte for the file, two for the offset, a length and that many bytes. Without
+/// bytes, it truncates the file.
 pub(super) fn damage_files(input: &[u8]) {
     let mut cluster = Prepared::Compacted.cluster();
     let mut input = Unstructured::new(input);

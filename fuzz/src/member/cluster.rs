@@ -1,4 +1,5 @@
-//! Hosts the members. No packet arrives, no job finishes and no time passes unless a method here is called for it.
+//! Hosts the members. No packet arrives, no job finishes and no time passes unless a method here is
+//! called for it.
 
 use std::time::Duration;
 
@@ -74,7 +75,8 @@ impl Cluster {
         if node.process.is_some() {
             return;
         }
-        // `Start::Auto` hides a refused file by starting over as a new disk, which shows as a missing cluster id.
+        // `Start::Auto` hides a refused file by starting over as a new disk, which shows as a
+        // missing cluster id.
         match node
             .open(Start::Auto, random, self.now)
             .and_then(Inline::new)
@@ -114,7 +116,8 @@ impl Cluster {
         }
     }
 
-    /// Ends a run: after a power cut, every member must accept its own files and find in them what it has acknowledged.
+    /// Ends a run: after a power cut, every member must accept its own files and find in them what
+    /// it has acknowledged.
     pub(super) fn check_restart(mut self) {
         for index in 0..NODES {
             let random = self.next_random();
@@ -125,7 +128,8 @@ impl Cluster {
             }
             node.disk.end_faults();
             node.disk.cut_power(true);
-            // Only `Start::Restart` reports why it refuses a file. A replacement that was interrupted needs `Start::Auto`.
+            // Only `Start::Restart` reports why it refuses a file. A replacement that was
+            // interrupted needs `Start::Auto`.
             let has_liar = self.history.has_liar;
             let start = if node.condition == Condition::Intact || has_liar {
                 Start::Restart
@@ -177,7 +181,8 @@ impl Cluster {
                 // A transport may keep the packets, and a step can still drop them.
                 Output::Link(LinkOrder::Reset(_)) | Output::Notice(_) => {}
                 Output::Run(job) => {
-                    // A member stores each new disk id. The outputs before that job still belong to the previous disk.
+                    // A member stores each new disk id. The outputs before that job still belong to
+                    // the previous disk.
                     if job.lane() == Lane::State {
                         process.disk = disk_id(process.member.member());
                     }
@@ -194,7 +199,8 @@ impl Cluster {
                         || node.condition == Condition::Removed
                             && matches!(result, Err(Failure::Lost(StoreError::Unfit(..))))
                         || self.history.has_liar;
-                    // No packet, damaged file or failed call may make a member break a precondition.
+                    // No packet, damaged file or failed call may make a member break a
+                    // precondition.
                     let may_fail = may_fail && !matches!(result, Err(Failure::Violation(_)));
                     assert!(result.is_ok() || may_fail, "node {from}: {result:?}");
                 }
@@ -282,7 +288,8 @@ impl Cluster {
         true
     }
 
-    /// Lets time pass until the next timer, and serves it. Returns `false` if the time has reached `until` instead.
+    /// Lets time pass until the next timer, and serves it. Returns `false` if the time has reached
+    /// `until` instead.
     pub(super) fn fire_timer(&mut self, until: Duration) -> bool {
         let wake = |node: usize| Some((self.nodes[node].process.as_ref()?.wake, node));
         match (0..NODES).filter_map(wake).min() {
@@ -298,7 +305,8 @@ impl Cluster {
         }
     }
 
-    /// Runs the next event of a fast cluster: a job, else a packet, else a timer. Returns `false` if there is none before `until`.
+    /// Runs the next event of a fast cluster: a job, else a packet, else a timer. Returns `false`
+    /// if there is none before `until`.
     pub(super) fn advance(&mut self, until: Duration) -> bool {
         if self.turns_left == 0 {
             return false;

@@ -8,7 +8,8 @@ use raft_replica::member::{Member, View};
 use raft_replica::{At, CommandError, StateMachine};
 use serde::{Deserialize, Serialize};
 
-/// A state machine that lists the ids of its writes, so a state shows any lost, repeated or reordered write.
+/// A state machine that lists the ids of its writes, so a state shows any lost, repeated or
+/// reordered write.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Journal(Vec<u32>);
 
@@ -35,7 +36,8 @@ pub(super) struct Write {
 pub(super) struct History {
     /// Set when packets are forged. A lying peer can violate any of these invariants.
     pub(super) has_liar: bool,
-    /// By cluster id and term. A bootstrap that is interrupted by a wipe starts over with another cluster id.
+    /// By cluster id and term. A bootstrap that is interrupted by a wipe starts over with another
+    /// cluster id.
     leaders: BTreeMap<(Option<u64>, Term), NodeId>,
     pub(super) latest_leader: usize,
     /// By disk id: the latest vote, and the latest acknowledged entry with the term of its leader.
@@ -129,7 +131,8 @@ impl History {
         self.matched.clear();
     }
 
-    /// Compares the last committed entry with that of other members, if it is later than `compared`.
+    /// Compares the last committed entry with that of other members, if it is later than
+    /// `compared`.
     pub(super) fn committed(&mut self, member: &Member, compared: &mut LogIndex) {
         let state = member.state();
         let Some((index, record)) = member.committed_record(*compared) else {

@@ -1,4 +1,5 @@
-//! The packets in flight. Datagrams may be lost and reordered. The other channels keep their order until their connection breaks.
+//! The packets in flight. Datagrams may be lost and reordered. The other channels keep their order
+//! until their connection breaks.
 
 use raft_replica::member::{Channel, Packet};
 
@@ -70,7 +71,8 @@ impl Network {
         }
     }
 
-    /// The position of the packet that a byte selects. For an ordered channel, that is the channel's first packet.
+    /// The position of the packet that a byte selects. For an ordered channel, that is the
+    /// channel's first packet.
     pub(super) fn select(&self, choice: u8) -> Option<usize> {
         let position = usize::from(choice).checked_rem(self.in_flight.len())?;
         let route = |transit: &Transit| (transit.from, transit.to, transit.channel());

@@ -31,7 +31,8 @@ pub(super) enum Condition {
     Intact,
     /// It was empty, so the member may start over as a new disk.
     Replaceable,
-    /// Its node may have been removed. If the node is added again, a process that has seen the removal stops and needs a restart.
+    /// Its node may have been removed. If the node is added again, a process that has seen the
+    /// removal stops and needs a restart.
     Removed,
     /// Its files were overwritten, so the member may report any error.
     Damaged,
@@ -69,7 +70,8 @@ pub(super) fn address(id: NodeId) -> String {
 }
 
 impl Node {
-    /// Reads the files without changing them. The limits are tiny, so that a few writes cause a snapshot of several packets.
+    /// Reads the files without changing them. The limits are tiny, so that a few writes cause a
+    /// snapshot of several packets.
     pub(super) fn open(
         &self,
         start: Start,

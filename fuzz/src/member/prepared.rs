@@ -1,5 +1,5 @@
-//! The disks that runs start from. Reaching a snapshot or a fourth member takes many steps, so each process does it once and then
-//! copies the files.
+//! The disks that runs start from. Reaching a snapshot or a fourth member takes many steps, so each
+//! process does it once and then copies the files.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;

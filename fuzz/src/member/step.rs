@@ -1,4 +1,5 @@
-//! The steps of an input. Each has a byte for its kind and a byte for its argument, and any two bytes are a valid step.
+//! The steps of an input. Each has a byte for its kind and a byte for its argument, and any two
+//! bytes are a valid step.
 
 use std::time::Duration;
 
@@ -11,10 +12,12 @@ use super::node::{Condition, ELECTION_TIMEOUT, INITIAL_MEMBERS, LANES, NODES, ad
 /// The unit of a step's duration.
 const TICK: Duration = Duration::from_millis(5);
 
-/// For a step on a node, the low three bits of the argument select the node, and the other five are its `detail`.
+/// For a step on a node, the low three bits of the argument select the node, and the other five are
+/// its `detail`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Runs all jobs, packets and timers for some ticks. An election alone would otherwise take dozens of steps.
+    /// Runs all jobs, packets and timers for some ticks. An election alone would otherwise take
+    /// dozens of steps.
     Run,
     /// The same for a number of events, so that the next step can hit any moment.
     Advance,
@@ -32,7 +35,8 @@ pub(super) enum Step {
     /// Splits the nodes by the bits of the argument. Zero heals the network.
     Partition,
     TransferLeadership,
-    /// Kills a process, cuts the power or tears the unsynced writes, and restarts the node at once or leaves it down.
+    /// Kills a process, cuts the power or tears the unsynced writes, and restarts the node at once
+    /// or leaves it down.
     Crash,
     Start,
     Stop,
@@ -151,7 +155,8 @@ impl Step {
     }
 }
 
-/// 0 to 3 are node ids. The others count from the latest leader, so a step keeps its meaning if another node wins the election.
+/// 0 to 3 are node ids. The others count from the latest leader, so a step keeps its meaning if
+/// another node wins the election.
 fn select_node(cluster: &Cluster, argument: u8) -> usize {
     match usize::from(argument % 8) {
         node @ ..NODES => node,

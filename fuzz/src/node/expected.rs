@@ -1,4 +1,5 @@
-//! A reference model for `Node`: a bare `Raft`, plus simple tables for its timers, its lease and the order of its actions.
+//! A reference model for `Node`: a bare `Raft`, plus simple tables for its timers, its lease and
+//! the order of its actions.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -127,7 +128,8 @@ impl Expected {
         }
     }
 
-    /// The position of an action. A merged message has the position of its last part, and the other parts are removed.
+    /// The position of an action. A merged message has the position of its last part, and the other
+    /// parts are removed.
     fn place_of(&mut self, action: &Action) -> Option<usize> {
         let Some((to, mut rest)) = request_of(action) else {
             return self.actions.iter().position(|(next, _)| next == action);

@@ -1,5 +1,5 @@
-//! The operations of an input, and their translation into events. Terms and indexes are chosen relative to the node's own, so that most
-//! events pass its first checks.
+//! The operations of an input, and their translation into events. Terms and indexes are chosen
+//! relative to the node's own, so that most events pass its first checks.
 
 use arbitrary::Arbitrary;
 use raft_core::message::{RequestPreVoteResponse, RequestVoteResponse};
@@ -140,7 +140,8 @@ impl Small {
     pub(super) fn event(self, state: &State, from: u8, term: Number, number: Number) -> Event {
         // The kinds about the log have an operation of their own.
         let kind = self.kind % 7;
-        // The response to a pre-vote repeats the nonce, the response to a heartbeat repeats the round.
+        // The response to a pre-vote repeats the nonce, the response to a heartbeat repeats the
+        // round.
         let known = if kind == 5 {
             state.pre_vote_nonce()
         } else {
@@ -252,7 +253,8 @@ pub(super) fn change_members(state: &State, kind: u8, id: u8, since: Rare<Place>
     }
 }
 
-/// The next events that bring the node closer to leadership: a timer, or the responses of all voters.
+/// The next events that bring the node closer to leadership: a timer, or the responses of all
+/// voters.
 pub(super) fn support(state: &State) -> Option<Message> {
     let term = state.current_term();
     match state.role() {

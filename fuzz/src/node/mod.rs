@@ -1,7 +1,8 @@
-//! One node: any configuration, any stored state and log, any events from any sender and any facts in any order, and
-//! crashes between any two actions.
+//! One node: any configuration, any stored state and log, any events from any sender and any facts
+//! in any order, and crashes between any two actions.
 //!
-//! A bare state machine receives the same events as the [`Node`]. Both must agree after every action.
+//! A bare state machine receives the same events as the [`Node`]. Both must agree after every
+//! action.
 
 mod disk;
 mod expected;
@@ -31,8 +32,8 @@ use crate::message::position;
 use crate::number::Operations;
 use crate::picture::{self, Scene};
 
-/// The longest text of a state without a log, and what an operation may add. Few entries need a run of their own, or a list
-/// of members.
+/// The longest text of a state without a log, and what an operation may add. Few entries need a run
+/// of their own, or a list of members.
 const TEXT: (usize, usize) = (30_000, 5_000);
 
 /// A node and what happens to it.
@@ -213,7 +214,8 @@ impl<O: Observer> World<O> {
         self.observe_state();
     }
 
-    /// The election timeout passes, and all voters support the node. A follower needs two timers and two majorities.
+    /// The election timeout passes, and all voters support the node. A follower needs two timers
+    /// and two majorities.
     fn lead(&mut self) {
         for _ in 0..4 {
             let raft = self.node.raft();

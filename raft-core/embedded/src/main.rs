@@ -1,5 +1,6 @@
-//! Runs three nodes on one microcontroller without std, as Embassy tasks with a static arena as the heap. Two successive leaders lose
-//! power. The third election needs the first of them, which restarts from its flash memory. Heartbeats must not allocate.
+//! Runs three nodes on one microcontroller without std, as Embassy tasks with a static arena as the
+//! heap. Two successive leaders lose power. The third election needs the first of them, which
+//! restarts from its flash memory. Heartbeats must not allocate.
 //!
 //! `raft-core/embedded/run.sh` runs it in an emulator.
 
@@ -75,8 +76,8 @@ async fn power(id: NodeId, board: &'static Board) {
         let config = Config::new(id, Options::default()).expect("the defaults are valid");
         let members = Membership::new(&VOTERS).expect("three voters");
         let inbox = |id| self::board(id).map(|board| &board.inbox);
-        // A real board takes the seed from its random number generator. Nodes with the same seed campaign at the same
-        // time.
+        // A real board takes the seed from its random number generator. Nodes with the same seed
+        // campaign at the same time.
         let seed = id.0 << 32 | starts;
         starts += 1;
         let confirmed = |term, round| {

@@ -14,10 +14,12 @@ use rand_pcg::Pcg32;
 use crate::network::Network;
 use crate::timer;
 
-/// The state that survives a loss of power. A real board writes a page of flash memory and waits for it.
+/// The state that survives a loss of power. A real board writes a page of flash memory and waits
+/// for it.
 pub(crate) type Flash = Mutex<CriticalSectionRawMutex, HardState>;
 
-/// Runs a node. Dropping the future simulates a power failure. `confirmed` is called for each round that a majority has acknowledged.
+/// Runs a node. Dropping the future simulates a power failure. `confirmed` is called for each round
+/// that a majority has acknowledged.
 pub(crate) async fn run(
     (config, members): (Config, Membership),
     flash: &Flash,

@@ -1,4 +1,5 @@
-//! Embassy's time driver for the processor's SysTick timer, which counts down and interrupts every millisecond.
+//! Embassy's time driver for the processor's SysTick timer, which counts down and interrupts every
+//! millisecond.
 
 use core::cell::{Cell, RefCell};
 use core::task::Waker;
@@ -29,8 +30,8 @@ embassy_time_driver::time_driver_impl!(static TIMER: SysTickTimer = SysTickTimer
 });
 
 impl Driver for SysTickTimer {
-    /// Microseconds since power-on. The interrupts alone would give a time that is up to a millisecond early, and a
-    /// timer that fires early breaks a lease.
+    /// Microseconds since power-on. The interrupts alone would give a time that is up to a
+    /// millisecond early, and a timer that fires early breaks a lease.
     fn now(&self) -> u64 {
         critical_section::with(|section| {
             let mut interrupts = self.interrupts.borrow(section).get();
@@ -58,7 +59,8 @@ fn SysTick() {
         let interrupts = TIMER.interrupts.borrow(section);
         interrupts.set(interrupts.get() + 1);
         let now = interrupts.get() * u64::from(PERIOD);
-        // This wakes the tasks that are due. The next expiration does not matter: the timer fires every millisecond.
+        // This wakes the tasks that are due. The next expiration does not matter: the timer fires
+        // every millisecond.
         let _ = TIMER.waiting.borrow_ref_mut(section).next_expiration(now);
     });
 }

@@ -13,10 +13,11 @@ const MAX_INTERFACE_NAME: usize = 15;
 pub enum PeerAddress {
     /// An IP address and port.
     Address(SocketAddr),
-    /// A host name. It is resolved when the node starts, and again while the peer is silent or when it seems to have moved.
+    /// A host name. It is resolved when the node starts, and again while the peer is silent or when
+    /// it seems to have moved.
     ///
-    /// A link-local address with the name of an interface, such as `fe80::1%eth0`, is resolved in the same way, because the index of that
-    /// interface differs between hosts.
+    /// A link-local address with the name of an interface, such as `fe80::1%eth0`, is resolved in
+    /// the same way, because the index of that interface differs between hosts.
     Name {
         /// The name of the host, without brackets.
         host: String,
@@ -26,7 +27,8 @@ pub enum PeerAddress {
 }
 
 impl PeerAddress {
-    /// Whether this can be a unicast destination: it is not a wildcard or multicast address, and its port is not 0.
+    /// Whether this can be a unicast destination: it is not a wildcard or multicast address, and
+    /// its port is not 0.
     pub(crate) fn is_one_host(&self) -> bool {
         let PeerAddress::Address(address) = self else {
             return true;
@@ -55,7 +57,8 @@ impl fmt::Display for PeerAddress {
 impl FromStr for PeerAddress {
     type Err = PeerAddressError;
 
-    /// Parses `ADDRESS:PORT` (with an IPv6 address in brackets), `[ADDRESS%INTERFACE]:PORT` or `HOST:PORT`.
+    /// Parses `ADDRESS:PORT` (with an IPv6 address in brackets), `[ADDRESS%INTERFACE]:PORT` or
+    /// `HOST:PORT`.
     fn from_str(text: &str) -> Result<PeerAddress, PeerAddressError> {
         if let Ok(address) = text.parse() {
             return Ok(PeerAddress::Address(address));
@@ -95,11 +98,12 @@ impl FromStr for PeerAddress {
 )]
 pub struct PeerAddressError(String);
 
-/// Converts `address` to the form that a socket bound to `listen` can send to. Returns `None` if the socket cannot reach that address
-/// family.
+/// Converts `address` to the form that a socket bound to `listen` can send to. Returns `None` if
+/// the socket cannot reach that address family.
 pub fn reachable_as(address: SocketAddr, listen: SocketAddr) -> Option<SocketAddr> {
     match (address, listen) {
-        // Such a socket sends only through its own interface. The scope id in `address` may be the index of another host's interface.
+        // Such a socket sends only through its own interface. The scope id in `address` may be the
+        // index of another host's interface.
         (SocketAddr::V6(mut peer), SocketAddr::V6(own))
             if peer.ip().is_unicast_link_local() && own.scope_id() != 0 =>
         {

@@ -1,11 +1,13 @@
 //! Deduplicates and limits incoming calls.
 //!
-//! A *call* is a datagram in which a node announces its address to a node that may not know it yet. A call is authenticated but could be a
-//! replay, so this module bounds how many of them reach the member.
+//! A *call* is a datagram in which a node announces its address to a node that may not know it yet.
+//! A call is authenticated but could be a replay, so this module bounds how many of them reach the
+//! member.
 //!
-//! A silent peer is called every two election timeouts. The call names the address on which its sender listens or, if that is a wildcard,
-//! its address in the log. The receiver checks the key, the initial members and the timing settings, and sends one empty frame there, which
-//! starts the exchange of challenges. The caller gets only responses until it sends a fresh frame.
+//! A silent peer is called every two election timeouts. The call names the address on which its
+//! sender listens or, if that is a wildcard, its address in the log. The receiver checks the key,
+//! the initial members and the timing settings, and sends one empty frame there, which starts the
+//! exchange of challenges. The caller gets only responses until it sends a fresh frame.
 
 use std::time::Duration;
 
@@ -13,9 +15,11 @@ use raft_core::NodeId;
 
 use crate::address::PeerAddress;
 
-/// The number of distinct calls that are remembered. Further calls are ignored until an entry expires.
+/// The number of distinct calls that are remembered. Further calls are ignored until an entry
+/// expires.
 const MAX_CALLS: usize = 64;
-/// For how many election timeouts a call is remembered. The member must add the caller to its peers within this time.
+/// For how many election timeouts a call is remembered. The member must add the caller to its peers
+/// within this time.
 const REMEMBERED_TIMEOUTS: u32 = 4;
 
 #[derive(Debug)]
@@ -34,8 +38,9 @@ impl Calls {
         }
     }
 
-    /// Records a call, and returns whether to pass it to the member. The same call is passed at most once per election timeout. The limit
-    /// applies to each announced address separately, so that replaying a node's old call cannot block its current one.
+    /// Records a call, and returns whether to pass it to the member. The same call is passed at
+    /// most once per election timeout. The limit applies to each announced address separately, so
+    /// that replaying a node's old call cannot block its current one.
     pub(crate) fn admit(&mut self, now: Duration, from: NodeId, address: &PeerAddress) -> bool {
         self.recent.retain(|(id, name, at)| {
             let is_repeated = (*id, name) == (from, address);

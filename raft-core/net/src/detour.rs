@@ -1,25 +1,31 @@
 //! Reaches a peer that has moved, while its configured address is silent.
 //!
-//! A restarted pod has a new IP address, and DNS caches keep the old one for a while. Its datagrams show where it is, but a source address
-//! proves nothing: the datagram may be a replay, or come through a NAT that passes no responses. So the source first gets a *trial*
-//! challenge, which is sent nowhere else. Only if a fresh frame from that address echoes it does the node send there.
+//! A restarted pod has a new IP address, and DNS caches keep the old one for a while. Its datagrams
+//! show where it is, but a source address proves nothing: the datagram may be a replay, or come
+//! through a NAT that passes no responses. So the source first gets a *trial* challenge, which is
+//! sent nowhere else. Only if a fresh frame from that address echoes it does the node send there.
 //!
-//! The sender may also be a clone. Only the member can tell, so a detour exists only while the member says that the peer
-//! [may move](raft_replica::member::Peer::may_move), and the member learns which handshakes came through it. The invariant is that a frame
-//! outside a detour is fresh only if its sender receives at the configured address. So all challenges expire when a detour ends.
+//! The sender may also be a clone. Only the member can tell, so a detour exists only while the
+//! member says that the peer [may move](raft_replica::member::Peer::may_move), and the member
+//! learns which handshakes came through it. The invariant is that a frame outside a detour is fresh
+//! only if its sender receives at the configured address. So all challenges expire when a detour
+//! ends.
 //!
-//! A source gets its trial after one election timeout of stale frames. The detour ends after two minutes, or when the peer falls silent or
-//! sends no handshake. It also ends when the name resolves to the new address, and only then do the challenges stay valid.
+//! A source gets its trial after one election timeout of stale frames. The detour ends after two
+//! minutes, or when the peer falls silent or sends no handshake. It also ends when the name
+//! resolves to the new address, and only then do the challenges stay valid.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::search::is_same;
 
-/// For how many election timeouts a trial keeps other addresses waiting, and an address waits after its turn.
+/// For how many election timeouts a trial keeps other addresses waiting, and an address waits after
+/// its turn.
 const TRIAL_TIMEOUTS: u32 = 1;
 const REFUSAL_TIMEOUTS: u32 = 8;
-/// Within how many election timeouts a detour must deliver a handshake. A member sends one at least in every five.
+/// Within how many election timeouts a detour must deliver a handshake. A member sends one at least
+/// in every five.
 pub(crate) const HANDSHAKE_TIMEOUTS: u32 = 6;
 /// How many refused addresses of a peer are remembered.
 const MAX_REFUSED: usize = 8;
@@ -42,7 +48,8 @@ impl Detour {
         }
     }
 
-    /// The state after a fresh frame. One from another source ends a detour, so that a clone yields to the node at the configured address.
+    /// The state after a fresh frame. One from another source ends a detour, so that a clone yields
+    /// to the node at the configured address.
     pub(crate) fn after_fresh_frame(self, source: SocketAddr, echoes_trial: bool) -> Detour {
         match self {
             Detour::Trying(address) if is_same(address, source) && echoes_trial => {
@@ -54,7 +61,8 @@ impl Detour {
     }
 }
 
-/// Lets the addresses that claim to be one peer take turns at a trial, so that other hosts cannot take every turn from the peer.
+/// Lets the addresses that claim to be one peer take turns at a trial, so that other hosts cannot
+/// take every turn from the peer.
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
     trial_began: Duration,

@@ -11,7 +11,8 @@ use tracing::warn;
 /// The minimum interval between two warnings with the same reason.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Counts dropped datagrams and messages by reason. Warnings are rate-limited, so that a flood of datagrams cannot flood the log.
+/// Counts dropped datagrams and messages by reason. Warnings are rate-limited, so that a flood of
+/// datagrams cannot flood the log.
 #[derive(Debug)]
 pub struct Drops {
     node: NodeId,
@@ -56,8 +57,8 @@ impl Drops {
         self.by_reason.entry(reason).or_default().count += 1;
     }
 
-    /// Counts a drop, and logs a warning at most once per second for each reason. A warning that covers several drops has the details of
-    /// the last one.
+    /// Counts a drop, and logs a warning at most once per second for each reason. A warning that
+    /// covers several drops has the details of the last one.
     pub fn warn(
         &mut self,
         now: Duration,

@@ -16,7 +16,8 @@ pub enum Event {
     Input(Input),
     /// Resolve a host name, and pass the result to [`resolved`](crate::Endpoint::resolved).
     Resolve(Lookup),
-    /// This peer requests a [status report](crate::Endpoint::send_report). Ignoring the request affects only what operators see.
+    /// This peer requests a [status report](crate::Endpoint::send_report). Ignoring the request
+    /// affects only what operators see.
     ReportRequest(NodeId),
 }
 
@@ -57,14 +58,16 @@ pub enum Carrier {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Connection(pub(crate) u64);
 
-/// One datagram, or several consecutive datagrams for the same destination, as used by segmentation offload (GSO).
+/// One datagram, or several consecutive datagrams for the same destination, as used by segmentation
+/// offload (GSO).
 #[derive(Clone, Copy, Debug)]
 pub struct Transmit<'a> {
     /// The destination.
     pub to: SocketAddr,
     /// The bytes of all datagrams.
     pub bytes: &'a [u8],
-    /// The length of each datagram, if there are [several](Sink::max_joined). The last one may be shorter.
+    /// The length of each datagram, if there are [several](Sink::max_joined). The last one may be
+    /// shorter.
     pub length: Option<usize>,
 }
 
@@ -75,10 +78,11 @@ impl<'a> Transmit<'a> {
     }
 }
 
-/// The destination of outgoing datagrams, such as a socket or a `Vec`. It borrows them from the endpoint's buffers, which avoids a copy.
+/// The destination of outgoing datagrams, such as a socket or a `Vec`. It borrows them from the
+/// endpoint's buffers, which avoids a copy.
 pub trait Sink {
-    /// Sends the datagrams, or counts them in `drops` if they cannot be sent. Returns false if the sink is full, in which case the next
-    /// flush offers them again.
+    /// Sends the datagrams, or counts them in `drops` if they cannot be sent. Returns false if the
+    /// sink is full, in which case the next flush offers them again.
     fn send(&mut self, transmit: Transmit<'_>, drops: &mut Drops) -> bool;
 
     /// The maximum number of datagrams in one [`Transmit`].
@@ -86,14 +90,17 @@ pub trait Sink {
         1
     }
 
-    /// Starts to open a TCP connection, without waiting. If that fails, call [`closed`](crate::Endpoint::closed) after the flush. This and
-    /// the next two methods are called only with [`Settings::tcp`](crate::Settings::tcp).
+    /// Starts to open a TCP connection, without waiting. If that fails, call
+    /// [`closed`](crate::Endpoint::closed) after the flush. This and the next two methods are
+    /// called only with [`Settings::tcp`](crate::Settings::tcp).
     ///
-    /// `max_segment` is the value for `TCP_MAXSEG`. Ignoring it matters only on a path that silently drops large packets.
+    /// `max_segment` is the value for `TCP_MAXSEG`. Ignoring it matters only on a path that
+    /// silently drops large packets.
     fn connect(&mut self, _connection: Connection, _to: SocketAddr, _max_segment: Option<u16>) {}
 
-    /// Writes to a connection without waiting or delaying (`TCP_NODELAY`), and returns the number of bytes written. That is 0 while the
-    /// connection is being opened. If bytes remain, flush again once it is writable.
+    /// Writes to a connection without waiting or delaying (`TCP_NODELAY`), and returns the number
+    /// of bytes written. That is 0 while the connection is being opened. If bytes remain, flush
+    /// again once it is writable.
     fn write(&mut self, _connection: Connection, _bytes: &[u8]) -> usize {
         0
     }

@@ -13,8 +13,9 @@ pub const KEY_LEN: usize = 32;
 /// Datagrams have random nonces, so none shares its key stream with a fingerprint.
 const FINGERPRINT_NONCE: [u8; 24] = *b"raft key fingerprint v1\0";
 
-/// The keys that the nodes of a cluster share. The first key encrypts outgoing datagrams, and all keys are accepted for incoming ones,
-/// which allows rotation without downtime. The keys are wiped from memory when the keyring is dropped.
+/// The keys that the nodes of a cluster share. The first key encrypts outgoing datagrams, and all
+/// keys are accepted for incoming ones, which allows rotation without downtime. The keys are wiped
+/// from memory when the keyring is dropped.
 #[derive(Clone)]
 pub struct Keyring {
     first: ClusterKey,
@@ -34,8 +35,8 @@ impl Keyring {
     /// The maximum number of keys.
     pub const MAX_KEYS: usize = 8;
 
-    /// Parses the text of a key file. Each line is `ID:KEY`, with a decimal id from 0 to 255 and a key of 64 hexadecimal digits. Blank
-    /// lines and lines that begin with `#` are skipped.
+    /// Parses the text of a key file. Each line is `ID:KEY`, with a decimal id from 0 to 255 and a
+    /// key of 64 hexadecimal digits. Blank lines and lines that begin with `#` are skipped.
     ///
     /// # Errors
     ///
@@ -43,8 +44,8 @@ impl Keyring {
     pub fn parse(text: &str) -> Result<Keyring, String> {
         let mut keys: Vec<ClusterKey> = Vec::with_capacity(Self::MAX_KEYS);
         for (index, line) in text.lines().enumerate() {
-            // Key rotation concatenates files. So a byte order mark can start any line, and if a file lacks its final line break, the
-            // next one's comment follows a key.
+            // Key rotation concatenates files. So a byte order mark can start any line, and if a
+            // file lacks its final line break, the next one's comment follows a key.
             let line = line.split('#').next().unwrap_or_default();
             let line = line.trim_matches(|character: char| {
                 character == '\u{feff}' || character.is_whitespace()
@@ -83,8 +84,8 @@ impl Keyring {
         self.iter().map(|key| key.id)
     }
 
-    /// A fingerprint of each key, in the order of [`ids`](Keyring::ids). It is the start of a key stream that encrypts nothing else, so it
-    /// is safe to show.
+    /// A fingerprint of each key, in the order of [`ids`](Keyring::ids). It is the start of a key
+    /// stream that encrypts nothing else, so it is safe to show.
     pub fn fingerprints(&self) -> impl Iterator<Item = u32> {
         self.iter().map(|key| {
             let nonce = XNonce::from(FINGERPRINT_NONCE);
@@ -108,7 +109,8 @@ impl Keyring {
 }
 
 impl PartialEq for Keyring {
-    /// Compares the ids, the keys and their order. It does not take constant time, so never compare with a key from the network.
+    /// Compares the ids, the keys and their order. It does not take constant time, so never compare
+    /// with a key from the network.
     fn eq(&self, other: &Keyring) -> bool {
         let theirs = other.iter().map(|key| (key.id, &key.bytes));
         self.iter().map(|key| (key.id, &key.bytes)).eq(theirs)

@@ -1,7 +1,9 @@
-//! Detects a path on which a peer's datagrams arrive but its streams do not, and probes whether a small MTU is the cause.
+//! Detects a path on which a peer's datagrams arrive but its streams do not, and probes whether a
+//! small MTU is the cause.
 //!
-//! Such a peer looks healthy, because heartbeats work, but it receives no entries. The monitor counts checks instead of elapsed time, so
-//! that a process that was suspended raises no false alarm.
+//! Such a peer looks healthy, because heartbeats work, but it receives no entries. The monitor
+//! counts checks instead of elapsed time, so that a process that was suspended raises no false
+//! alarm.
 
 use std::time::Duration;
 
@@ -9,21 +11,25 @@ use raft_replica::member::Cause;
 
 use crate::streams::KEEP_ALIVE;
 
-/// The minimum time between two checks. The actual interval is the smallest multiple of the election timeout that reaches it.
+/// The minimum time between two checks. The actual interval is the smallest multiple of the
+/// election timeout that reaches it.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// For how many checks a problem must persist before it is reported. A healthy path is also probed once in this many checks.
+/// For how many checks a problem must persist before it is reported. A healthy path is also probed
+/// once in this many checks.
 const CHECKS_BEFORE_REPORT: u32 = 5;
 /// For how many checks an idle connection may receive nothing, given the keep-alive interval.
 const IDLE_CHECKS: u32 = (KEEP_ALIVE.as_millis() / CHECK_INTERVAL.as_millis()) as u32;
-/// If this many stream datagrams arrive between two checks, the streams evidently work. A lost long probe then says nothing about the MTU,
-/// because the stream traffic may have pushed it out of a router's queue.
+/// If this many stream datagrams arrive between two checks, the streams evidently work. A lost long
+/// probe then says nothing about the MTU, because the stream traffic may have pushed it out of a
+/// router's queue.
 const BUSY_DATAGRAMS: u64 = 16;
 
 /// What was observed since the previous check, for a peer whose datagrams are arriving.
 pub(crate) struct Observation {
     /// Whether the member is waiting for a connection.
     pub(crate) is_wanted: bool,
-    /// The total number of datagrams received on the outgoing and on the incoming connection. `None` if there is no such connection.
+    /// The total number of datagrams received on the outgoing and on the incoming connection.
+    /// `None` if there is no such connection.
     pub(crate) received: [Option<u64>; 2],
     /// Whether a short (index 0) and a long (index 1) probe got a response.
     pub(crate) probe_responses: [bool; 2],
@@ -32,7 +38,8 @@ pub(crate) struct Observation {
 #[derive(Debug, Default)]
 pub(crate) struct PathMonitor {
     received: [Option<u64>; 2],
-    /// Consecutive checks in which the outgoing connection received nothing. Without a connection, the count starts at `IDLE_CHECKS`.
+    /// Consecutive checks in which the outgoing connection received nothing. Without a connection,
+    /// the count starts at `IDLE_CHECKS`.
     silent: u32,
     /// Checks in which only short probes got a response, since a long one last did.
     short_only: u32,

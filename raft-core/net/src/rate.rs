@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// A fixed-window rate limiter. It holds the start of the current window and the number of events in it.
+/// A fixed-window rate limiter. It holds the start of the current window and the number of events
+/// in it.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimit(Option<(Duration, u32)>);
 

@@ -1,4 +1,5 @@
-//! Finds a working address for a peer that is configured by host name: when to resolve the name, and which of its addresses to try.
+//! Finds a working address for a peer that is configured by host name: when to resolve the name,
+//! and which of its addresses to try.
 
 use std::mem::take;
 use std::net::SocketAddr;
@@ -7,13 +8,14 @@ use std::time::Duration;
 /// The delay between two lookups doubles from the minimum to the maximum.
 const MIN_LOOKUP_DELAY: Duration = Duration::from_millis(250);
 const MAX_LOOKUP_DELAY: Duration = Duration::from_secs(2);
-/// The limit on concurrent lookups of one name. One would not be enough: a lookup of a stopped container can hang for longer than the
-/// container takes to restart.
+/// The limit on concurrent lookups of one name. One would not be enough: a lookup of a stopped
+/// container can hang for longer than the container takes to restart.
 const MAX_CONCURRENT_LOOKUPS: u32 = 8;
 /// Further addresses of a name are ignored.
 const MAX_ADDRESSES: usize = 16;
 
-/// Compares only the IP address and port, because the source of a datagram may also carry a flow label or a scope id.
+/// Compares only the IP address and port, because the source of a datagram may also carry a flow
+/// label or a scope id.
 pub(crate) fn is_same(one: SocketAddr, other: SocketAddr) -> bool {
     (one.ip(), one.port()) == (other.ip(), other.port())
 }
@@ -58,7 +60,8 @@ impl AddressSearch {
         is_due
     }
 
-    /// Records the end of the lookup that started at `began`. Returns false if a later lookup has already produced a result.
+    /// Records the end of the lookup that started at `began`. Returns false if a later lookup has
+    /// already produced a result.
     pub(crate) fn ends_lookup(&mut self, began: Duration) -> bool {
         self.running = self.running.saturating_sub(1);
         began >= self.result_began
@@ -79,16 +82,16 @@ impl AddressSearch {
             .find(|address| is_same(*address, source))
     }
 
-    /// Records that the peer sent from an address that its name does not resolve to, so it may have moved. Returns whether this source is
-    /// new, which makes the next lookup urgent.
+    /// Records that the peer sent from an address that its name does not resolve to, so it may have
+    /// moved. Returns whether this source is new, which makes the next lookup urgent.
     pub(crate) fn record_unexpected_source(&mut self, source: SocketAddr) -> bool {
         let is_new = self.unexpected_source.replace(source) != Some(source);
         self.is_urgent |= is_new;
         is_new
     }
 
-    /// Lets the unexpected source count as new again after a while. The first lookup may have hit a cache, and while the previous host
-    /// responds, nothing else causes another.
+    /// Lets the unexpected source count as new again after a while. The first lookup may have hit a
+    /// cache, and while the previous host responds, nothing else causes another.
     pub(crate) fn doubt_result(&mut self, now: Duration) {
         if self.began.is_some_and(|at| now >= at + MAX_LOOKUP_DELAY) {
             self.unexpected_source = None;
@@ -99,8 +102,8 @@ impl AddressSearch {
         self.tried.insert((address, now)).0
     }
 
-    /// The next address to try for a silent peer, once the previous one has been tried for `time`. Addresses are tried one at a time,
-    /// because a response does not reveal which of them worked.
+    /// The next address to try for a silent peer, once the previous one has been tried for `time`.
+    /// Addresses are tried one at a time, because a response does not reveal which of them worked.
     pub(crate) fn next_address(&mut self, now: Duration, time: Duration) -> Option<SocketAddr> {
         if self.addresses.len() < 2 || self.tried.is_some_and(|(_, at)| now < at + time) {
             return None;

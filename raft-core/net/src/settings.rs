@@ -12,7 +12,8 @@ use crate::address::PeerAddress;
 use crate::keys::Keyring;
 use crate::transport::TimingDigest;
 
-/// The bounds of [`Settings::receive_window`]. The larger one fills a link of 300 Mbit/s at a round trip of 200 ms.
+/// The bounds of [`Settings::receive_window`]. The larger one fills a link of 300 Mbit/s at a round
+/// trip of 200 ms.
 const MIN_RECEIVE_WINDOW: u32 = 2 << 20;
 const MAX_RECEIVE_WINDOW: u32 = 8 << 20;
 
@@ -28,19 +29,23 @@ pub struct Settings {
     pub election_timeout: Duration,
     /// The address that the socket is bound to.
     pub listen: SocketAddr,
-    /// The initial peers. The member replaces them with [`LinkOrder::Peers`](raft_replica::member::LinkOrder::Peers).
+    /// The initial peers. The member replaces them with
+    /// [`LinkOrder::Peers`](raft_replica::member::LinkOrder::Peers).
     pub peers: Vec<(NodeId, PeerAddress)>,
     /// The cluster keys. Without them, anyone who can reach the socket can impersonate any member.
     pub keys: Option<Keyring>,
-    /// An arbitrary instant that stands for time zero. The QUIC library needs `Instant`s, and this crate reads no clock to create them.
+    /// An arbitrary instant that stands for time zero. The QUIC library needs `Instant`s, and this
+    /// crate reads no clock to create them.
     pub epoch: Instant,
-    /// Whether the network may fragment the socket's datagrams. If false, streams use path MTU discovery.
+    /// Whether the network may fragment the socket's datagrams. If false, streams use path MTU
+    /// discovery.
     pub may_fragment: bool,
-    /// How many unread bytes of streams are buffered for each peer, which also limits the bytes per round trip. The default is half of the
-    /// member's [backlog limit](raft_replica::member::Limits::backlog), from 2 to 8 MiB.
+    /// How many unread bytes of streams are buffered for each peer, which also limits the bytes per
+    /// round trip. The default is half of the member's [backlog
+    /// limit](raft_replica::member::Limits::backlog), from 2 to 8 MiB.
     pub receive_window: u32,
-    /// Whether to send by TCP to peers that accept it. The driver must then [serve connections](crate#for-authors-of-drivers). Default:
-    /// false.
+    /// Whether to send by TCP to peers that accept it. The driver must then [serve
+    /// connections](crate#for-authors-of-drivers). Default: false.
     pub tcp: bool,
     /// The time within which a broken connection should work again.
     pub(crate) lease: Duration,

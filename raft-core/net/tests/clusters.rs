@@ -72,7 +72,8 @@ fn a_configured_address_overrides_the_address_in_the_log() {
     assert_eq!(write(&mut network, D), 2);
 }
 
-/// The settings of the remaining members still list the removed node, at the address that its replacement uses.
+/// The settings of the remaining members still list the removed node, at the address that its
+/// replacement uses.
 #[test]
 fn nobody_sends_to_a_member_that_was_replaced_at_its_address() {
     let mut network = bootstrap(Mode::WithLog);

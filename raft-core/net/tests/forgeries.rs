@@ -1,4 +1,5 @@
-//! Datagrams from senders without the cluster key. The node drops them, counts the reason and keeps working.
+//! Datagrams from senders without the cluster key. The node drops them, counts the reason and keeps
+//! working.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +23,8 @@ fn seal_each_kind(sender: &mut Transport, term: Term) -> Vec<Vec<u8>> {
     each_kind(term).map(seal).into()
 }
 
-/// Checks that `forged` causes no change and no response, and that `genuine` is accepted afterwards. Returns the number of
-/// forged datagrams by drop reason.
+/// Checks that `forged` causes no change and no response, and that `genuine` is accepted
+/// afterwards. Returns the number of forged datagrams by drop reason.
 #[track_caller]
 fn drops(test: &mut Scripted, forged: &[Vec<u8>], genuine: Vec<u8>) -> BTreeMap<String, u64> {
     test.take_sent();
@@ -70,7 +71,8 @@ fn a_heartbeat_with_any_bit_flipped_is_dropped() {
     let flipped: Vec<_> = (0..genuine.len() * 8).map(flip).collect();
     let counts = drops(&mut test, &flipped, genuine.clone());
     assert_eq!(counts.values().sum::<u64>(), flipped.len() as u64);
-    // A flip in the header may be rejected for another reason first. The authentication tag catches all others.
+    // A flip in the header may be rejected for another reason first. The authentication tag catches
+    // all others.
     let header = 1 + 1 + 4 + 1 + 1;
     assert!(counts["unauthentic"] >= 8 * (genuine.len() - header) as u64);
 }

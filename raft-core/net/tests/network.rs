@@ -1,7 +1,7 @@
 //! Real members behind real endpoints, on a lossless network in simulated time.
 //!
-//! Unlike the simulator's `Cluster`, this harness supports election-only members and cluster keys, and exposes individual
-//! datagrams and drop counters. Jobs complete instantly.
+//! Unlike the simulator's `Cluster`, this harness supports election-only members and cluster keys,
+//! and exposes individual datagrams and drop counters. Jobs complete instantly.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

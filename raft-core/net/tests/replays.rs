@@ -1,5 +1,5 @@
-//! Replays of each kind of message, within a term and across restarts of either side. They must not change the node's state,
-//! extend a lease, or lock out a peer.
+//! Replays of each kind of message, within a term and across restarts of either side. They must not
+//! change the node's state, extend a lease, or lock out a peer.
 
 use raft_core::message::{
     Heartbeat, HeartbeatResponse, RequestPreVote, RequestPreVoteResponse, RequestVote,
@@ -136,7 +136,8 @@ fn recorded_responses_extend_no_lease() {
     let (term, end) = test.view().lease.expect("a lease");
     assert!(test.network.now < end);
 
-    // The peer falls silent, but its recorded responses keep arriving during the lease and after it.
+    // The peer falls silent, but its recorded responses keep arriving during the lease and after
+    // it.
     while test.view().role == RoleKind::Leader {
         assert!(test.network.now < end + 4 * T, "the leader stays");
         test.deliver(&recordings);
@@ -148,7 +149,8 @@ fn recorded_responses_extend_no_lease() {
     assert_eq!(test.view().lost.expect("a lost leadership").0, term);
 }
 
-/// Replays exhaust the rate limit for responses to stale datagrams. A restarted peer must learn the challenge regardless.
+/// Replays exhaust the rate limit for responses to stale datagrams. A restarted peer must learn the
+/// challenge regardless.
 #[test]
 fn a_restarted_peer_connects_during_replays_of_its_datagrams() {
     let mut test = Scripted::connected();

@@ -1,6 +1,8 @@
-//! An election-only node, and a peer that the test scripts. The peer has the cluster key, so its datagrams are genuine.
+//! An election-only node, and a peer that the test scripts. The peer has the cluster key, so its
+//! datagrams are genuine.
 //!
-//! The clock stands still unless the test advances it, so every change of the node's state is caused by a datagram.
+//! The clock stands still unless the test advances it, so every change of the node's state is
+//! caused by a datagram.
 
 use std::mem::take;
 use std::net::SocketAddr;
@@ -116,7 +118,8 @@ impl Scripted {
         sent.into_iter().map(|(_, datagram)| datagram).collect()
     }
 
-    /// Returns the messages that the node has sent to the peer. The peer responds to stale datagrams with its challenge.
+    /// Returns the messages that the node has sent to the peer. The peer responds to stale
+    /// datagrams with its challenge.
     pub(crate) fn receive(&mut self) -> Vec<Message> {
         let mut messages = Vec::new();
         for datagram in self.take_sent() {
@@ -160,7 +163,8 @@ pub(crate) fn heartbeat(term: Term, round: u64) -> Message {
     })
 }
 
-/// One message of each kind. In this order they make the node follow, vote, follow again, and campaign for `term` + 2.
+/// One message of each kind. In this order they make the node follow, vote, follow again, and
+/// campaign for `term` + 2.
 pub(crate) fn each_kind(term: Term) -> [Message; 9] {
     let next = Term(term.0 + 1);
     let last_log = Default::default();

@@ -1,7 +1,7 @@
 //! The one way in which a wait grows while attempts fail.
 //!
-//! No fixed time suits every disk and link. A timeout that doubles outgrows whatever it waits for, and a pause that doubles makes a useless
-//! attempt ever rarer.
+//! No fixed time suits every disk and link. A timeout that doubles outgrows whatever it waits for,
+//! and a pause that doubles makes a useless attempt ever rarer.
 
 use std::time::Duration;
 

@@ -11,10 +11,12 @@ pub(crate) fn encode_to(to: &mut impl Write, value: &impl Serialize) -> io::Resu
     rmp_serde::encode::write_named(to, value).map_err(io::Error::other)
 }
 
-/// Like [`encode_to`], but a `Vec<u8>` or a slice of bytes becomes a binary string instead of a list of numbers.
+/// Like [`encode_to`], but a `Vec<u8>` or a slice of bytes becomes a binary string instead of a
+/// list of numbers.
 ///
-/// The decoder of every release reads a binary string as a list where the type asks for one. Inside a tagged or untagged enum or a flattened
-/// struct, serde buffers the value before it knows the type, and then rejects it or picks another variant. So verify the result.
+/// The decoder of every release reads a binary string as a list where the type asks for one. Inside
+/// a tagged or untagged enum or a flattened struct, serde buffers the value before it knows the
+/// type, and then rejects it or picks another variant. So verify the result.
 pub(crate) fn encode_compact_to(to: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
     let serializer = rmp_serde::Serializer::new(to).with_struct_map();
     let mut serializer = serializer.with_bytes(BytesMode::ForceIterables);
@@ -28,7 +30,8 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     bytes
 }
 
-/// The length of a value's encoding, as far as it can be encoded. A `Vec<u8>` counts as a binary string, which takes no work for each byte.
+/// The length of a value's encoding, as far as it can be encoded. A `Vec<u8>` counts as a binary
+/// string, which takes no work for each byte.
 pub(crate) fn encoded_length(value: &impl Serialize) -> usize {
     struct Counter(usize);
 

@@ -11,25 +11,30 @@ use crate::outcome::Ticket;
 /// Why a command has no result. The variants differ in what the client may conclude.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 pub enum CommandError {
-    /// The command has not run, and never will. It is safe to propose it again, and the [`Refusal`] says whether that can succeed.
+    /// The command has not run, and never will. It is safe to propose it again, and the [`Refusal`]
+    /// says whether that can succeed.
     #[error("the command has not run: {0}")]
     Refused(Refusal),
     /// The command may have run, or may still run, so proposing it again could apply it twice.
     ///
-    /// With a ticket, ask the same member for its [result](crate::Session::answer) later, as `Replicated::resume` in `raft-driver-mio` does.
+    /// With a ticket, ask the same member for its [result](crate::Session::answer) later, as
+    /// `Replicated::resume` in `raft-driver-mio` does.
     ///
-    /// There is no ticket if the result can no longer be learned: the command was abandoned, as by `propose`, its session has expired
-    /// after an idle hour, or the result has arrived in a snapshot from a binary with another [`Answer`](crate::StateMachine::Answer) type.
-    /// Then propose it again only if it has an idempotency key, or is harmless to repeat.
+    /// There is no ticket if the result can no longer be learned: the command was abandoned, as by
+    /// `propose`, its session has expired after an idle hour, or the result has arrived in a
+    /// snapshot from a binary with another [`Answer`](crate::StateMachine::Answer) type. Then
+    /// propose it again only if it has an idempotency key, or is harmless to repeat.
     #[error("the command may have run or not: see Handle::diagnosis for the cause")]
     Unknown(Option<Ticket>),
 }
 
-/// Why a command or a read was rejected. It has not run and never will, so a retry is always safe. Each variant says whether it helps.
+/// Why a command or a read was rejected. It has not run and never will, so a retry is always safe.
+/// Each variant says whether it helps.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The client stopped waiting. Usually no leader was available, but the state machine may also have been busy.
+    /// The client stopped waiting. Usually no leader was available, but the state machine may also
+    /// have been busy.
     ///
     /// Retry on any member.
     #[error(
@@ -38,7 +43,8 @@ pub enum Refusal {
     NoLeader,
     /// The command failed to serialize.
     ///
-    /// No retry helps, so change its type. The warning `command_not_readable` in the log names the field.
+    /// No retry helps, so change its type. The warning `command_not_readable` in the log names the
+    /// field.
     #[error("it failed to serialize: the log event `command_not_readable` names the field")]
     NotWritable,
     /// Too many commands are already pending.
@@ -87,8 +93,8 @@ pub enum Refusal {
     },
     /// The command would change or fail when the members deserialize it. See [Types](crate#types).
     ///
-    /// No retry helps, so change its type. The warning `command_not_readable` in the log names the field. A field that serde skips is
-    /// not checked, and arrives as its default.
+    /// No retry helps, so change its type. The warning `command_not_readable` in the log names the
+    /// field. A field that serde skips is not checked, and arrives as its default.
     #[error(
         "serde does not read it back unchanged: replace nested options with an enum, and do not use `tag`, `untagged` or `flatten` around an IP address or a 128-bit integer; the log event `command_not_readable` names the field"
     )]
@@ -101,7 +107,8 @@ pub enum Refusal {
         /// The maximum depth.
         limit: usize,
     },
-    /// The call would wait for the state machine, but comes from one of its methods, or from a closure that reads it.
+    /// The call would wait for the state machine, but comes from one of its methods, or from a
+    /// closure that reads it.
     ///
     /// Repeat it after that method or closure has returned.
     #[error(
@@ -115,7 +122,8 @@ pub enum Refusal {
         "this member has no data yet, because it is new or has lost its files: try again later, or use another member"
     )]
     NoData,
-    /// A comparison has outvoted this member, or its database is damaged, and another voter can serve instead.
+    /// A comparison has outvoted this member, or its database is damaged, and another voter can
+    /// serve instead.
     ///
     /// Use another member.
     #[error(
@@ -137,16 +145,19 @@ impl fmt::Debug for Refusal {
     }
 }
 
-/// The remedy for initial states that differ. The member that stops is not necessarily the one that is wrong.
+/// The remedy for initial states that differ. The member that stops is not necessarily the one that
+/// is wrong.
 pub(crate) const CHOOSE_INITIAL_STATE: &str = "if this member has the state that you want, stop all members, give each a copy of it, \
     and bootstrap the cluster again with new data directories; if not, move its data directory and any database away, and let it join";
 
-/// Why a committed entry cannot be applied. The replica stops, because skipping the entry would make it diverge.
+/// Why a committed entry cannot be applied. The replica stops, because skipping the entry would
+/// make it diverge.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ApplyError {
-    /// The state machine panicked. Every member with the same binary stops at this entry, also after a restart. If you cannot fix `apply`
-    /// quickly, follow the procedure in the documentation of `raft_driver_mio::History`.
+    /// The state machine panicked. Every member with the same binary stops at this entry, also
+    /// after a restart. If you cannot fix `apply` quickly, follow the procedure in the
+    /// documentation of `raft_driver_mio::History`.
     #[error("the state machine panicked in `apply` at entry {} ({reason}): fix the bug, and restart all members with the new binary; to debug the command, or to continue from before it, see `History` and docs/reference/replay.md in raft-driver-mio", at.index)]
     Panicked {
         /// The command's position in the log, with its time and seed.
@@ -176,7 +187,8 @@ pub enum ApplyError {
         /// The decoder's error message.
         reason: String,
     },
-    /// A command has a field or variant that this binary would silently ignore. None of the entry's commands has run.
+    /// A command has a field or variant that this binary would silently ignore. None of the entry's
+    /// commands has run.
     ///
     /// A restart helps only with a binary that understands the entry.
     #[error(
@@ -188,9 +200,11 @@ pub enum ApplyError {
         /// The name of the field or variant.
         name: String,
     },
-    /// This replica's initial state differs from the one that the cluster was bootstrapped with. No command has run on this replica.
+    /// This replica's initial state differs from the one that the cluster was bootstrapped with. No
+    /// command has run on this replica.
     ///
-    /// A restart does not help. The replica keeps its state, so you can bootstrap the cluster again from it.
+    /// A restart does not help. The replica keeps its state, so you can bootstrap the cluster again
+    /// from it.
     #[error(
         "the initial state of this member differs from that of member {member}, on which the log is based: {CHOOSE_INITIAL_STATE}"
     )]

@@ -1,5 +1,5 @@
-//! Checks what must hold whenever a member waits. Each part checks its own fields, and [`Member::check`](crate::member::Member::check) calls them
-//! all.
+//! Checks what must hold whenever a member waits. Each part checks its own fields, and
+//! [`Member::check`](crate::member::Member::check) calls them all.
 
 /// A broken invariant of a member. It is always a bug in this crate, not in a driver or a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

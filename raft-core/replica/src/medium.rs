@@ -1,7 +1,8 @@
 //! Lets the writer of an image verify it where it is stored.
 //!
-//! Only decoding an image shows whether a state needs the [tree form](crate::value). An image can be many times larger than its state, so
-//! that test reads the file instead of a copy in memory, and starts the file over if it fails.
+//! Only decoding an image shows whether a state needs the [tree form](crate::value). An image can
+//! be many times larger than its state, so that test reads the file instead of a copy in memory,
+//! and starts the file over if it fails.
 
 use std::io::{self, Read, Write};
 
@@ -19,7 +20,8 @@ pub trait Medium {
 /// Writes the content of a [`Medium`]. Not a stable interface.
 pub type WriteContent<'a> = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + 'a>;
 
-/// Writes an image, and verifies that it can be restored. After an error, the content must be discarded. Not a stable interface.
+/// Writes an image, and verifies that it can be restored. After an error, the content must be
+/// discarded. Not a stable interface.
 pub type StoreImage = Box<dyn FnOnce(&mut dyn Medium) -> io::Result<()> + Send>;
 
 /// Checks that the state machine can restore an image.

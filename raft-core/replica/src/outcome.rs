@@ -12,7 +12,8 @@ pub struct SessionId(pub(crate) LogIndex);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub(crate) u64);
 
-/// One effect of applying an entry. Pass it to the [`Session`](crate::Session) that is waiting for it.
+/// One effect of applying an entry. Pass it to the [`Session`](crate::Session) that is waiting for
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Outcome<A> {
@@ -44,13 +45,15 @@ pub enum Outcome<A> {
         /// The session.
         session: SessionId,
     },
-    /// Another member started with a different initial state than this replica. Report this to the operator.
+    /// Another member started with a different initial state than this replica. Report this to the
+    /// operator.
     FoundersDiffer {
         /// That member.
         member: NodeId,
     },
-    /// A command has run in an earlier entry, but this replica does not have its result. Either a binary with another
-    /// [`Answer`](crate::StateMachine::Answer) type has stored it, or it could not be serialized.
+    /// A command has run in an earlier entry, but this replica does not have its result. Either a
+    /// binary with another [`Answer`](crate::StateMachine::Answer) type has stored it, or it could
+    /// not be serialized.
     ResultLost {
         /// The session.
         session: SessionId,

@@ -1,5 +1,5 @@
-//! The metadata that the leader adds to each entry. It gives all members the same time and random numbers, which keeps `apply`
-//! deterministic.
+//! The metadata that the leader adds to each entry. It gives all members the same time and random
+//! numbers, which keeps `apply` deterministic.
 
 use std::io;
 use std::time::Duration;
@@ -15,7 +15,8 @@ pub struct Stamp {
     pub time: Duration,
     /// A random number.
     pub seed: u64,
-    /// The highest version that all members support, from [`Replica::known_to`](crate::Replica::known_to).
+    /// The highest version that all members support, from
+    /// [`Replica::known_to`](crate::Replica::known_to).
     pub version: u32,
 }
 
@@ -31,7 +32,8 @@ impl Stamp {
         Stamp::read_usual(entry).map_or_else(|| decode(entry), Ok)
     }
 
-    /// A shortcut for the exact form that [`entry`](Self::entry) writes. It leaves any other form unread.
+    /// A shortcut for the exact form that [`entry`](Self::entry) writes. It leaves any other form
+    /// unread.
     fn read_usual(entry: &mut &[u8]) -> Option<Stamp> {
         let mut rest = *entry;
         let mut number_after = |name: &[u8]| {
@@ -50,8 +52,8 @@ impl Stamp {
     }
 }
 
-/// The leader's source of cluster time. It continues from the time in the log, at the rate of the local monotonic clock. Create a new one
-/// whenever this node becomes leader.
+/// The leader's source of cluster time. It continues from the time in the log, at the rate of the
+/// local monotonic clock. Create a new one whenever this node becomes leader.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     time: Duration,
@@ -59,7 +61,8 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Creates a clock that continues from the time of the last entry. `now` is the time of a monotonic clock.
+    /// Creates a clock that continues from the time of the last entry. `now` is the time of a
+    /// monotonic clock.
     pub fn new(now: Duration) -> Self {
         Clock {
             time: Duration::ZERO,
@@ -67,8 +70,9 @@ impl Clock {
         }
     }
 
-    /// The time for the next entry. `applied` is the current [`Replica::time`](crate::Replica::time). It is needed on every call, because
-    /// entries of earlier leaders may still be waiting to be applied.
+    /// The time for the next entry. `applied` is the current
+    /// [`Replica::time`](crate::Replica::time). It is needed on every call, because entries of
+    /// earlier leaders may still be waiting to be applied.
     pub fn time(&mut self, applied: Duration, now: Duration) -> Duration {
         self.time = (self.time + now.saturating_sub(self.read)).max(applied);
         self.read = self.read.max(now);

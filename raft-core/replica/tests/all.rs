@@ -1,4 +1,5 @@
-//! All integration tests of this crate are one program: it is linked once, and its tests wait side by side.
+//! All integration tests of this crate are one program: it is linked once, and its tests wait side
+//! by side.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,

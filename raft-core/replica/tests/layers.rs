@@ -1,7 +1,8 @@
 //! Fixes which part of `src/member/` may import which.
 //!
-//! The compiler accepts import cycles between the modules of a crate, and a module in a cycle cannot be read or changed without all the
-//! others. So the folders and top-level files have an order, and each may name only those before it. Comments may link to anything.
+//! The compiler accepts import cycles between the modules of a crate, and a module in a cycle
+//! cannot be read or changed without all the others. So the folders and top-level files have an
+//! order, and each may name only those before it. Comments may link to anything.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -49,7 +50,8 @@ const LAYERS: &[&[&str]] = &[
     &["tests"],
 ];
 
-/// The entry of [`LAYERS`] for a path below `member`. It is the first name, unless a folder inside that one has an entry of its own.
+/// The entry of [`LAYERS`] for a path below `member`. It is the first name, unless a folder inside
+/// that one has an entry of its own.
 fn part(path: &[&str]) -> String {
     let nested = path[..path.len().min(2)].join("/");
     if LAYERS.concat().contains(&nested.as_str()) {
@@ -126,7 +128,8 @@ fn read_paths<'a>(tokens: &mut &[&'a str], mut path: Vec<&'a str>) -> Vec<Vec<&'
     vec![path]
 }
 
-/// The paths that begin with `crate`, `super` or `self` anywhere in the code of a module, made absolute.
+/// The paths that begin with `crate`, `super` or `self` anywhere in the code of a module, made
+/// absolute.
 fn paths<'a>(module: &[&'a str], code: &'a str) -> Vec<Vec<&'a str>> {
     let tokens = tokens(code);
     let mut module = module.to_vec();

@@ -1,4 +1,5 @@
-//! Tracks the deadlines of a node's three timers. It never reads a clock: the caller passes in the time.
+//! Tracks the deadlines of a node's three timers. It never reads a clock: the caller passes in the
+//! time.
 
 use core::ops::Add;
 use core::time::Duration;
@@ -6,7 +7,8 @@ use core::time::Duration;
 use crate::action::TimerAction;
 use crate::event::{Event, Timer};
 
-/// The deadline of each of a node's timers. `I` is the driver's type for a point in time, for example a [`Duration`] since boot.
+/// The deadline of each of a node's timers. `I` is the driver's type for a point in time, for
+/// example a [`Duration`] since boot.
 ///
 /// ```
 /// use core::time::Duration;
@@ -39,8 +41,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Deadlines<I> {
         Self::default()
     }
 
-    /// Sets or clears a timer. `now` must have been read after the event that caused the action was received, so that the timer cannot fire
-    /// early.
+    /// Sets or clears a timer. `now` must have been read after the event that caused the action was
+    /// received, so that the timer cannot fire early.
     #[inline]
     pub fn carry_out(&mut self, action: &TimerAction, now: I) {
         let (timer, slot) = match *action {
@@ -62,8 +64,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Deadlines<I> {
         Some(due)
     }
 
-    /// Moves the deadline of a timer that is set. Simulations use this to try other timings. A later deadline is always safe, but an
-    /// earlier one can break leases.
+    /// Moves the deadline of a timer that is set. Simulations use this to try other timings. A
+    /// later deadline is always safe, but an earlier one can break leases.
     pub fn reschedule(&mut self, timer: Timer, due: I) {
         if let Some(Some(entry)) = self.slots.get_mut(timer.index()) {
             entry.0 = due;
@@ -75,8 +77,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Deadlines<I> {
         self.slots.iter().flatten().map(|(due, _)| *due).min()
     }
 
-    /// Clears the earliest timer that is due and returns its event. Step the event, and call this again until it
-    /// returns `None`.
+    /// Clears the earliest timer that is due and returns its event. Step the event, and call this
+    /// again until it returns `None`.
     #[must_use = "step this event: its timer has been cleared"]
     pub fn expire(&mut self, now: I) -> Option<Event> {
         let timer = Timer::ALL

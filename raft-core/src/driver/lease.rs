@@ -1,7 +1,9 @@
-//! Computes a leader's lease from the start times of its rounds. It never reads a clock: the caller passes in the time.
+//! Computes a leader's lease from the start times of its rounds. It never reads a clock: the caller
+//! passes in the time.
 //!
-//! A follower can only have acknowledged a round after that round started. So a lease that is measured from the start of the round expires
-//! before any of those followers votes again, however long their responses took.
+//! A follower can only have acknowledged a round after that round started. So a lease that is
+//! measured from the start of the round expires before any of those followers votes again, however
+//! long their responses took.
 
 use alloc::collections::VecDeque;
 use core::ops::Add;
@@ -10,14 +12,16 @@ use core::time::Duration;
 use crate::action::Leadership;
 use crate::types::{Round, Term};
 
-/// When this many rounds are unconfirmed, a new round replaces the newest one, because followers acknowledge older rounds first.
+/// When this many rounds are unconfirmed, a new round replaces the newest one, because followers
+/// acknowledge older rounds first.
 const MAX_UNCONFIRMED_ROUNDS: usize = 256;
 
-/// A leader lease: the period during which no other node can become the leader. `I` is the driver's type for a point in time.
+/// A leader lease: the period during which no other node can become the leader. `I` is the driver's
+/// type for a point in time.
 ///
-/// Pass it every [`Leadership`] action as you execute that action. Immediately before you act as the leader, call
-/// [`valid_at`](Lease::valid_at) with a fresh clock reading. The clock must be monotonic, and must keep counting while the machine is
-/// suspended.
+/// Pass it every [`Leadership`] action as you execute that action. Immediately before you act as
+/// the leader, call [`valid_at`](Lease::valid_at) with a fresh clock reading. The clock must be
+/// monotonic, and must keep counting while the machine is suspended.
 ///
 /// ```
 /// use core::time::Duration;
@@ -31,7 +35,8 @@ const MAX_UNCONFIRMED_ROUNDS: usize = 256;
 /// lease.carry_out(&Leadership::RoundStarted { term, round }, || ms(20));
 /// assert_eq!(lease.valid_at(ms(30)), None); // elected, but no majority has responded yet
 ///
-/// // A majority has responded. The lease is measured from the start of the round, not from the responses.
+/// // A majority has responded. The lease is measured from the start of the round, not from the
+/// // responses.
 /// lease.carry_out(&Leadership::Confirmed { term, round }, || ms(35));
 /// assert_eq!(lease.valid_at(ms(419)), Some(term));
 /// assert_eq!(lease.valid_at(ms(420)), None);
@@ -45,7 +50,8 @@ pub struct Lease<I> {
 }
 
 impl<I: Copy + Ord + Add<Duration, Output = I>> Lease<I> {
-    /// Creates a tracker for leases of this length ([`Config::lease`](crate::Config::lease)). With `None`, the lease is never valid.
+    /// Creates a tracker for leases of this length ([`Config::lease`](crate::Config::lease)). With
+    /// `None`, the lease is never valid.
     pub fn new(length: Option<Duration>) -> Self {
         Lease {
             length,
@@ -87,8 +93,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Lease<I> {
         self.ends
     }
 
-    /// The term and expiry of the latest lease, for publishing to code that uses the same clock. The expiry may be in the past. Only
-    /// [`Leadership`] actions change the result.
+    /// The term and expiry of the latest lease, for publishing to code that uses the same clock.
+    /// The expiry may be in the past. Only [`Leadership`] actions change the result.
     pub fn term_and_end(&self) -> Option<(Term, I)> {
         self.term.zip(self.ends)
     }
@@ -99,7 +105,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>> Lease<I> {
                 break;
             }
             self.begun.pop_front();
-            // The loop ends at the confirmed round, or at an older one if the confirmed round was replaced.
+            // The loop ends at the confirmed round, or at an older one if the confirmed round was
+            // replaced.
             self.ends = self.length.map(|length| at + length);
         }
     }

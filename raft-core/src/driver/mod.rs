@@ -1,4 +1,5 @@
-//! Building blocks for a driver of `Raft::step`: timer deadlines, the lease, the message codec and traces. None of them performs I/O.
+//! Building blocks for a driver of `Raft::step`: timer deadlines, the lease, the message codec and
+//! traces. None of them performs I/O.
 
 mod deadlines;
 mod lease;

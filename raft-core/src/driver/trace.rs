@@ -1,5 +1,6 @@
-//! The trace format: one JSON header line, followed by one JSON record per event. Drivers write traces, and the simulator renders them as
-//! timelines. The records are in time order, and a node appends a new header when it restarts.
+//! The trace format: one JSON header line, followed by one JSON record per event. Drivers write
+//! traces, and the simulator renders them as timelines. The records are in time order, and a node
+//! appends a new header when it restarts.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -45,7 +46,8 @@ pub struct Header {
     pub lease: Option<u64>,
     /// The protocol.
     pub protocol: Protocol,
-    /// Whether heartbeats and granted votes restart the election timeout. A correct driver has `true`.
+    /// Whether heartbeats and granted votes restart the election timeout. A correct driver has
+    /// `true`.
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub postponing: bool,
     /// The factor by which the driver lengthens the heartbeat interval. A correct driver has 1.
@@ -155,8 +157,8 @@ pub enum What<F = ()> {
     Fault(F),
     /// Records were dropped, because the trace could not be written fast enough.
     Dropped {
-        /// The number of missing records. Traces of 0.1.8 and earlier have zero, with a state, in place of [`Event::RaiseTerm`] and
-        /// [`Event::LearnCommit`].
+        /// The number of missing records. Traces of 0.1.8 and earlier have zero, with a state, in
+        /// place of [`Event::RaiseTerm`] and [`Event::LearnCommit`].
         count: u64,
     },
     /// The node was shut down on request.

@@ -1,4 +1,5 @@
-//! The message codec (feature `wire`), in postcard format. All drivers use it, so they can interoperate.
+//! The message codec (feature `wire`), in postcard format. All drivers use it, so they can
+//! interoperate.
 
 use core::fmt;
 
@@ -7,7 +8,8 @@ use crate::message::Message;
 /// The largest size of a message in bytes.
 pub const MAX_LEN: usize = 96;
 
-/// Encodes a message at the start of `buffer` and returns its bytes. Create the buffer with `[0; wire::MAX_LEN]`.
+/// Encodes a message at the start of `buffer` and returns its bytes. Create the buffer with
+/// `[0; wire::MAX_LEN]`.
 pub fn encode<'a>(message: &Message, buffer: &'a mut [u8; MAX_LEN]) -> &'a [u8] {
     match postcard::to_slice(message, buffer) {
         Ok(bytes) => bytes,

@@ -1,4 +1,5 @@
-//! The methods that a driver calls on the leader: proposing entries, and controlling when followers are notified of commits.
+//! The methods that a driver calls on the leader: proposing entries, and controlling when followers
+//! are notified of commits.
 
 use core::ops::Add;
 use core::time::Duration;
@@ -19,12 +20,14 @@ use crate::types::{LogIndex, LogPosition, NodeId};
 impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I, E> {
     /// Appends new entries to the leader's log, and returns the position of the last one.
     ///
-    /// The entries are committed when a [`Commit`](crate::log::LogAction::Commit) reaches this index and the entry there still has the returned
-    /// term. If it has another term, the proposal was overwritten. If a snapshot has replaced the log up to this index, only the state
-    /// machine can show whether the proposal was applied.
+    /// The entries are committed when a [`Commit`](crate::log::LogAction::Commit) reaches this
+    /// index and the entry there still has the returned term. If it has another term, the proposal
+    /// was overwritten. If a snapshot has replaced the log up to this index, only the state machine
+    /// can show whether the proposal was applied.
     ///
-    /// Consecutive proposals are batched into one message per follower. If the payload implements [`absorb`](Payload::absorb), they also
-    /// share one write and one [step](Engine::latest_step), up to [`Options::window`](crate::Options::window) entries.
+    /// Consecutive proposals are batched into one message per follower. If the payload implements
+    /// [`absorb`](Payload::absorb), they also share one write and one [step](Engine::latest_step),
+    /// up to [`Options::window`](crate::Options::window) entries.
     ///
     /// # Errors
     ///
@@ -65,8 +68,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         Ok(self.raft.state().last_log())
     }
 
-    /// Adds the entries to the latest step, if that was a proposal and the driver has not taken any of its actions yet. Returns whether it
-    /// did.
+    /// Adds the entries to the latest step, if that was a proposal and the driver has not taken any
+    /// of its actions yet. Returns whether it did.
     ///
     /// This changes the core without an event. With a step for each proposal, batches of 64 would
     /// take almost three times as many instructions.
@@ -108,10 +111,11 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         extends
     }
 
-    /// Whether these entries are for a removed member, and were sent to it within the last election timeout. Drop the message in that case.
+    /// Whether these entries are for a removed member, and were sent to it within the last election
+    /// timeout. Drop the message in that case.
     ///
-    /// The core answers each response of such a member with more entries. So every message that was in flight at the removal would
-    /// otherwise start a copy of the whole remaining exchange.
+    /// The core answers each response of such a member with more entries. So every message that was
+    /// in flight at the removal would otherwise start a copy of the whole remaining exchange.
     #[inline]
     pub fn repeats_to_removed(&mut self, to: NodeId, request: &AppendEntries) -> bool {
         if request.entries.count == 0 || self.raft.state().membership().slot_of(to).is_some() {
@@ -130,17 +134,19 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         repeats
     }
 
-    /// Omits the message that notifies each follower when the whole log is committed. A follower then learns of a commit with the next
-    /// entries or the next round of heartbeats, unless you call [`tell_commit`](Engine::tell_commit) for it. The first commit of a term and
-    /// the commit of a membership change are still announced immediately.
+    /// Omits the message that notifies each follower when the whole log is committed. A follower
+    /// then learns of a commit with the next entries or the next round of heartbeats, unless you
+    /// call [`tell_commit`](Engine::tell_commit) for it. The first commit of a term and the commit
+    /// of a membership change are still announced immediately.
     pub fn tell_commits_on_request(&mut self) {
         if let Some(notices) = &mut self.actions.notices {
             notices.on_request = true;
         }
     }
 
-    /// Records that a follower is waiting for the commit of the entry `through`, for example to respond to a client. The leader sends it
-    /// each new commit index immediately, until one of them covers that entry. This has no effect on a node that is not the leader.
+    /// Records that a follower is waiting for the commit of the entry `through`, for example to
+    /// respond to a client. The leader sends it each new commit index immediately, until one of
+    /// them covers that entry. This has no effect on a node that is not the leader.
     ///
     /// This call is a step, so execute the resulting actions afterwards.
     pub fn tell_commit(&mut self, follower: NodeId, through: LogIndex) {

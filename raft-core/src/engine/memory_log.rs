@@ -1,4 +1,5 @@
-//! A plain log in memory. The simulator keeps one for each node, and the tests of the log files compare those with it.
+//! A plain log in memory. The simulator keeps one for each node, and the tests of the log files
+//! compare those with it.
 
 use alloc::vec::Vec;
 
@@ -21,7 +22,8 @@ pub struct Entry<T> {
     pub command: Option<T>,
 }
 
-/// The log entries that have not been compacted, held in memory. `T` is a command for the state machine.
+/// The log entries that have not been compacted, held in memory. `T` is a command for the state
+/// machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemoryLog<T> {
     base: LogPosition,
@@ -36,8 +38,9 @@ impl<T> MemoryLog<T> {
         Self::behind(LogPosition::default(), members)
     }
 
-    /// The empty log of a node that joins a cluster. It learns the membership from its first snapshot, so it [requests
-    /// one](crate::log::LogAction::FetchSnapshot) even if the leader has not compacted its log.
+    /// The empty log of a node that joins a cluster. It learns the membership from its first
+    /// snapshot, so it [requests one](crate::log::LogAction::FetchSnapshot) even if the leader has
+    /// not compacted its log.
     pub fn joining() -> Self {
         MemoryLog {
             base: LogPosition::default(),
@@ -46,7 +49,8 @@ impl<T> MemoryLog<T> {
         }
     }
 
-    /// An empty log that starts after a snapshot, with the membership as of the snapshot's last entry.
+    /// An empty log that starts after a snapshot, with the membership as of the snapshot's last
+    /// entry.
     pub fn behind(position: LogPosition, members: Membership) -> Self {
         MemoryLog {
             base: position,
@@ -76,10 +80,11 @@ impl<T> MemoryLog<T> {
             }));
     }
 
-    /// The commands to send alongside a message. The list is empty unless the message is an `AppendEntries` with entries.
+    /// The commands to send alongside a message. The list is empty unless the message is an
+    /// `AppendEntries` with entries.
     ///
-    /// Returns `None` if these entries have been compacted or overwritten since the core created the message. Drop the message in that
-    /// case.
+    /// Returns `None` if these entries have been compacted or overwritten since the core created
+    /// the message. Drop the message in that case.
     #[inline]
     pub fn read(&self, message: &Message) -> Option<Vec<Option<T>>>
     where
@@ -145,8 +150,10 @@ impl<T> MemoryLog<T> {
         self.base
     }
 
-    /// Compacts the log: deletes the entries up to and including `through`, which a snapshot covers. `members` is the membership as of that
-    /// entry ([`State::members_at`](crate::state::State::members_at)). Step [`Event::Compacted`](crate::Event::Compacted) first.
+    /// Compacts the log: deletes the entries up to and including `through`, which a snapshot
+    /// covers. `members` is the membership as of that entry
+    /// ([`State::members_at`](crate::state::State::members_at)). Step
+    /// [`Event::Compacted`](crate::Event::Compacted) first.
     pub fn delete(&mut self, through: LogPosition, members: Membership) {
         self.entries.drain(..self.count_through(through.index));
         self.base = through;

@@ -1,6 +1,7 @@
 //! Merges the `AppendEntries` messages that wait for one follower.
 //!
-//! The earlier message moves to the place of the later one. That is always safe, because the network could delay it too.
+//! The earlier message moves to the place of the later one. That is always safe, because the
+//! network could delay it too.
 
 use crate::action::{Action, LogAction};
 use crate::message::{AppendEntries, Message};
@@ -19,10 +20,11 @@ pub(super) fn sent_entries(action: &Action) -> Option<(NodeId, &AppendEntries)> 
     Some((*to, request))
 }
 
-/// Adds a message to the next one for its follower, unless that one waits for a sync. Returns whether it did.
+/// Adds a message to the next one for its follower, unless that one waits for a sync. Returns
+/// whether it did.
 ///
-/// `later` yields the following actions, each with whether all writes before it are durable. `committed` is the commit
-/// index that was carried out.
+/// `later` yields the following actions, each with whether all writes before it are durable.
+/// `committed` is the commit index that was carried out.
 pub(super) fn into_later<'a>(
     action: &Action,
     later: impl Iterator<Item = (bool, &'a mut Action)>,

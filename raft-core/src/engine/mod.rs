@@ -1,5 +1,5 @@
-//! The ordering of writes and actions that [`Node`](crate::Node), the member of `raft-replica` and the simulator share. It is not a stable
-//! interface.
+//! The ordering of writes and actions that [`Node`](crate::Node), the member of `raft-replica` and
+//! the simulator share. It is not a stable interface.
 
 pub mod journal;
 mod lead;
@@ -33,7 +33,8 @@ pub use payload::Payload;
 pub use read::{LeadershipLost, Read};
 use writes::Writes;
 
-/// While some actions are still pending, the executed ones are removed from the list only once there are this many.
+/// While some actions are still pending, the executed ones are removed from the list only once
+/// there are this many.
 const DRAIN_THRESHOLD: usize = 64;
 
 /// How long a node without timers waits.
@@ -42,19 +43,23 @@ const LONGEST_WAIT: Duration = Duration::from_hours(1);
 /// Added to each wait, because many runtimes round timeouts down to milliseconds.
 const ROUNDING_MARGIN: Duration = Duration::from_millis(1);
 
-/// A [`Raft`] state machine together with its [`Deadlines`], its [`Lease`] and its pending actions. `R` is the random generator, `I` is the
-/// driver's type for a point in time, and `E` holds the content of entries ([`Payload`]).
+/// A [`Raft`] state machine together with its [`Deadlines`], its [`Lease`] and its pending actions.
+/// `R` is the random generator, `I` is the driver's type for a point in time, and `E` holds the
+/// content of entries ([`Payload`]).
 ///
-/// A simple driver calls [`next`](Engine::next) in a loop. The node then orders the actions, sets the timers and reads the clock for the
-/// lease. It handles expired timers before it asks for more messages.
+/// A simple driver calls [`next`](Engine::next) in a loop. The node then orders the actions, sets
+/// the timers and reads the clock for the lease. It handles expired timers before it asks for more
+/// messages.
 ///
-/// A driver that needs to observe each step can instead call [`next_action`](Engine::next_action), [`expire`](Engine::expire) and
-/// [`step`](Engine::step), on which `next` is built.
+/// A driver that needs to observe each step can instead call [`next_action`](Engine::next_action),
+/// [`expire`](Engine::expire) and [`step`](Engine::step), on which `next` is built.
 ///
-/// With a log, pending messages to the same follower are merged, and the commit index is piggybacked on the next entries. To benefit from
-/// this batching, pass in all input that has arrived before you execute the actions.
+/// With a log, pending messages to the same follower are merged, and the commit index is
+/// piggybacked on the next entries. To benefit from this batching, pass in all input that has
+/// arrived before you execute the actions.
 ///
-/// Clone a node only for testing or model checking. Two running nodes with the same id could vote twice in a term.
+/// Clone a node only for testing or model checking. Two running nodes with the same id could vote
+/// twice in a term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Engine<R, I, E = ()> {
     raft: Raft<R>,
@@ -71,7 +76,8 @@ pub struct Engine<R, I, E = ()> {
 }
 
 impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>> Engine<R, I> {
-    /// Creates a node that only elects leaders, from its stored state. [`Raft::restore`] describes the arguments.
+    /// Creates a node that only elects leaders, from its stored state. [`Raft::restore`] describes
+    /// the arguments.
     ///
     /// # Errors
     ///
@@ -89,7 +95,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>> Engine<R, I> {
 }
 
 impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I, E> {
-    /// Creates a node that replicates a log, from its stored state. [`Raft::restore_with_log`] describes the arguments.
+    /// Creates a node that replicates a log, from its stored state. [`Raft::restore_with_log`]
+    /// describes the arguments.
     ///
     /// # Errors
     ///
@@ -106,8 +113,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         Ok(Self::start(restored, Some(Box::new(writes))))
     }
 
-    /// Converts an election-only node to the type of a node with a log, so that one driver can handle both kinds. The node still has no
-    /// log.
+    /// Converts an election-only node to the type of a node with a log, so that one driver can
+    /// handle both kinds. The node still has no log.
     pub fn without_log(node: Engine<R, I>) -> Self {
         let Engine {
             raft,
@@ -145,8 +152,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
 
     /// Returns the next thing to do, or how long to wait. Handles any timers that have expired.
     ///
-    /// `now` must read the clock, not return a cached time. The clock must be monotonic, and must keep counting while the machine is
-    /// suspended.
+    /// `now` must read the clock, not return a cached time. The clock must be monotonic, and must
+    /// keep counting while the machine is suspended.
     #[inline]
     pub fn next(&mut self, now: impl Fn() -> I) -> Next<E>
     where
@@ -172,11 +179,13 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         }
     }
 
-    /// Handles an event. The returned actions are for inspection only: the driver executes them when [`next`](Engine::next) or
-    /// [`next_action`](Engine::next_action) returns them, after all earlier ones. You may step several events in a row.
+    /// Handles an event. The returned actions are for inspection only: the driver executes them
+    /// when [`next`](Engine::next) or [`next_action`](Engine::next_action) returns them, after all
+    /// earlier ones. You may step several events in a row.
     ///
-    /// With a log, use [`receive`](Engine::receive) for messages and [`propose`](Engine::propose) for new entries. This method ignores an event
-    /// that refers to entries, because their content is missing.
+    /// With a log, use [`receive`](Engine::receive) for messages and [`propose`](Engine::propose)
+    /// for new entries. This method ignores an event that refers to entries, because their content
+    /// is missing.
     #[inline]
     pub fn step(&mut self, event: Event) -> &[Action] {
         if self.writes.is_some() {
@@ -199,10 +208,12 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         }
     }
 
-    /// Handles a message and the entries that arrived with it. If the number of entries does not match the message, it is treated as lost.
+    /// Handles a message and the entries that arrived with it. If the number of entries does not
+    /// match the message, it is treated as lost.
     pub fn receive(&mut self, from: NodeId, message: Message, mut entries: E) -> &[Action] {
         self.begin_step();
-        // `prev` stays `None` for other messages. A vote can still cause a write, because a new leader appends a no-op entry.
+        // `prev` stays `None` for other messages. A vote can still cause a write, because a new
+        // leader appends a no-op entry.
         let mut prev = None;
         if let Message::AppendEntries(request) = &message {
             if request.entries.count != entries.len() {
@@ -269,8 +280,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         }
     }
 
-    /// Returns the next action to execute, and applies it to the timers and the lease. `now` reads the clock, as in [`next`](Engine::next).
-    /// The result is never [`Next::Wait`].
+    /// Returns the next action to execute, and applies it to the timers and the lease. `now` reads
+    /// the clock, as in [`next`](Engine::next). The result is never [`Next::Wait`].
     #[inline]
     pub fn next_action(&mut self, now: impl Fn() -> I) -> Option<Next<E>> {
         // A single step has nothing to merge.
@@ -309,7 +320,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         Some(Next::CarryOut(*action))
     }
 
-    /// Merges the next pending messages into later ones to the same follower, for as long as that is possible.
+    /// Merges the next pending messages into later ones to the same follower, for as long as that
+    /// is possible.
     #[inline(never)]
     fn merge_next(&mut self) {
         while !self.writing || self.may_pass_write() {
@@ -325,7 +337,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         }
     }
 
-    /// Whether some pending action may overtake the writes that are not yet durable. Any actions before it that may not are queued.
+    /// Whether some pending action may overtake the writes that are not yet durable. Any actions
+    /// before it that may not are queued.
     #[inline(always)]
     fn may_pass_write(&mut self) -> bool {
         let (Some(writes), [action, later @ ..]) = (&self.writes, self.pending()) else {
@@ -349,7 +362,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         next.is_some_and(|(action, writes)| writes.delays_campaign(action, &[]))
     }
 
-    /// Queues pending actions, up to the first one that may overtake the writes that are not yet durable.
+    /// Queues pending actions, up to the first one that may overtake the writes that are not yet
+    /// durable.
     #[inline(never)]
     fn hold_back(&mut self) {
         let Some(writes) = self.writes.as_mut().filter(|_| self.writing) else {
@@ -390,11 +404,13 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         }
     }
 
-    /// Whether entries have been waiting for a sync for more than two election timeouts. A stalled node returns no actions, so its
-    /// heartbeats stop and another node is elected. Do not pass it messages while it is stalled.
+    /// Whether entries have been waiting for a sync for more than two election timeouts. A stalled
+    /// node returns no actions, so its heartbeats stop and another node is elected. Do not pass it
+    /// messages while it is stalled.
     ///
-    /// A former leader is also stalled while its campaign waits for the sync of entries that it has committed. Its state is ahead of its
-    /// stored term and vote then, and it returns only the actions that precede the campaign.
+    /// A former leader is also stalled while its campaign waits for the sync of entries that it has
+    /// committed. Its state is ahead of its stored term and vote then, and it returns only the
+    /// actions that precede the campaign.
     pub fn is_stalled(&self, now: I) -> bool {
         self.stalls(|| now) || self.campaign_waits()
     }
@@ -416,8 +432,9 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         self.writes.as_ref()?.sync_since
     }
 
-    /// For `raft-replica`, which measures the disks: extends the leader's waits that include a sync by `sync_time`, and replaces the two
-    /// election timeouts of [`is_stalled`](Engine::is_stalled). Safety depends on neither.
+    /// For `raft-replica`, which measures the disks: extends the leader's waits that include a sync
+    /// by `sync_time`, and replaces the two election timeouts of
+    /// [`is_stalled`](Engine::is_stalled). Safety depends on neither.
     pub fn allow_for_slow_disks(&mut self, sync_time: Duration, stall_timeout: Duration) {
         // This step has no actions, so it need not end the latest one, which a proposal may extend.
         let event = Event::ExpectSyncTime { time: sync_time };
@@ -452,8 +469,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         }
     }
 
-    /// The pending actions, in order. With a log, some of them may have to wait for a write, and actions that are already queued for a
-    /// write are not included.
+    /// The pending actions, in order. With a log, some of them may have to wait for a write, and
+    /// actions that are already queued for a write are not included.
     pub fn pending(&self) -> &[Action] {
         self.actions.get(self.carried_out..).unwrap_or_default()
     }
@@ -475,12 +492,14 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         &mut self.deadlines
     }
 
-    /// The lease of this node. Check it with a fresh clock reading immediately before you act as the leader.
+    /// The lease of this node. Check it with a fresh clock reading immediately before you act as
+    /// the leader.
     pub fn lease(&self) -> &Lease<I> {
         &self.lease
     }
 
-    /// The underlying state machine. Its state already reflects actions that the driver has not executed yet.
+    /// The underlying state machine. Its state already reflects actions that the driver has not
+    /// executed yet.
     pub fn raft(&self) -> &Raft<R> {
         &self.raft
     }

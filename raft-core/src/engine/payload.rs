@@ -3,10 +3,11 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// The content of a batch of entries. The driver chooses the type, for example a `Vec` with one `Option<Command>` per entry, which is what
-/// [`MemoryLog`](crate::engine::MemoryLog) stores.
+/// The content of a batch of entries. The driver chooses the type, for example a `Vec` with one
+/// `Option<Command>` per entry, which is what [`MemoryLog`](crate::engine::MemoryLog) stores.
 ///
-/// A node without a log uses `()`. A simulation that replicates positions only uses `u32`, the number of entries.
+/// A node without a log uses `()`. A simulation that replicates positions only uses `u32`, the
+/// number of entries.
 pub trait Payload {
     /// A single entry without a command: a membership change, or a leader's no-op entry.
     fn blank() -> Self;
@@ -22,8 +23,9 @@ pub trait Payload {
     /// Drops the first `count` entries, because the log holds them already.
     fn skip(&mut self, count: u32);
 
-    /// Moves the entries of `later` to the end of this batch, so that consecutive proposals become one write. Returns whether it did. The
-    /// default implementation does nothing and returns `false`.
+    /// Moves the entries of `later` to the end of this batch, so that consecutive proposals become
+    /// one write. Returns whether it did. The default implementation does nothing and returns
+    /// `false`.
     fn absorb(&mut self, later: &mut Self) -> bool {
         let _ = later;
         false

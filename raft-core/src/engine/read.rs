@@ -1,7 +1,9 @@
-//! Linearizable reads that need no log entry: ReadIndex and lease reads (section 8 of the paper, thesis section 6.4).
+//! Linearizable reads that need no log entry: ReadIndex and lease reads (section 8 of the paper,
+//! thesis section 6.4).
 //!
-//! A read must observe every write that was committed before it arrived. So the leader confirms that it had not been replaced at that time,
-//! and the read waits until the state machine has applied the commit index of that time.
+//! A read must observe every write that was committed before it arrived. So the leader confirms
+//! that it had not been replaced at that time, and the read waits until the state machine has
+//! applied the commit index of that time.
 
 use core::ops::Add;
 use core::time::Duration;
@@ -12,10 +14,12 @@ use crate::engine::{Engine, Payload};
 use crate::role::{Leader, Role};
 use crate::types::{LogIndex, Round, Term};
 
-/// A read request that a leader has accepted. Serve it from the state machine once [`Engine::read_index`] returns an index and the state
-/// machine has applied the entry at that index.
+/// A read request that a leader has accepted. Serve it from the state machine once
+/// [`Engine::read_index`] returns an index and the state machine has applied the entry at that
+/// index.
 ///
-/// Reads become ready in the order of their arrival, so keep them in a queue and check the oldest one before each wait.
+/// Reads become ready in the order of their arrival, so keep them in a queue and check the oldest
+/// one before each wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[doc(alias = "ReadIndex")]
@@ -27,17 +31,19 @@ pub struct Read {
 }
 
 impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I, E> {
-    /// Starts a read. Returns `None` if this node is not the leader or is transferring leadership; retry on the leader in that case. With a
-    /// valid lease, the read does not have to wait for a round of heartbeats. `now` must be a clock reading taken after the request
-    /// arrived.
+    /// Starts a read. Returns `None` if this node is not the leader or is transferring leadership;
+    /// retry on the leader in that case. With a valid lease, the read does not have to wait for a
+    /// round of heartbeats. `now` must be a clock reading taken after the request arrived.
     ///
-    /// A follower can also serve reads: it requests the read index from the leader, and waits until its own state machine has applied that
-    /// entry. Number these requests, so that a late response is not mistaken for the response to a newer one.
+    /// A follower can also serve reads: it requests the read index from the leader, and waits until
+    /// its own state machine has applied that entry. Number these requests, so that a late response
+    /// is not mistaken for the response to a newer one.
     pub fn read(&self, now: I) -> Option<Read> {
         let state = self.raft().state();
         let leader = self.undisputed_leader()?;
         let term = state.current_term();
-        // Until an entry of its own term is committed, a new leader does not know how much is committed.
+        // Until an entry of its own term is committed, a new leader does not know how much is
+        // committed.
         let first = leader.replication.as_ref()?.first;
         let has_lease = self.lease().valid_at(now) == Some(term);
         let next_round = Round(state.round().0.saturating_add(1));
@@ -48,8 +54,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         })
     }
 
-    /// The index that the state machine must have applied before the read is served. Without a lease, this is `None` until a majority has
-    /// acknowledged a round that started after the read.
+    /// The index that the state machine must have applied before the read is served. Without a
+    /// lease, this is `None` until a majority has acknowledged a round that started after the read.
     ///
     /// # Errors
     ///

@@ -1,8 +1,9 @@
 //! Orders actions while log writes are not yet durable.
 //!
-//! Syncing each write before the next action would cost one sync per proposal, and would let a slow disk delay heartbeats. Instead, many
-//! steps share one sync, and actions that do not depend on a write may overtake it. An entry is still never acknowledged or reported as
-//! committed before it is durable.
+//! Syncing each write before the next action would cost one sync per proposal, and would let a slow
+//! disk delay heartbeats. Instead, many steps share one sync, and actions that do not depend on a
+//! write may overtake it. An entry is still never acknowledged or reported as committed before it
+//! is durable.
 
 use alloc::collections::VecDeque;
 use core::ops::Add;
@@ -19,12 +20,14 @@ const WHOLE_LOG: LogIndex = LogIndex(u64::MAX);
 
 /// The writes of a node's log, and the actions that wait for them.
 ///
-/// Control actions (hard state, timers, leadership, heartbeats and votes) are never queued here, and only a
-/// [former leader's campaign](Writes::delays_campaign) waits for a write. The others keep their order, except that:
+/// Control actions (hard state, timers, leadership, heartbeats and votes) are never queued here,
+/// and only a [former leader's campaign](Writes::delays_campaign) waits for a write. The others
+/// keep their order, except that:
 /// - a write may overtake queued actions, but not the installation of a snapshot;
-/// - a leader's `AppendEntries` may overtake an unsynced write, if the commit index that it carries has already been executed;
-/// - a commit may overtake unsynced writes of later entries, unless they change the membership, and the [acknowledgements](passes) of
-///   later entries;
+/// - a leader's `AppendEntries` may overtake an unsynced write, if the commit index that it carries
+///   has already been executed;
+/// - a commit may overtake unsynced writes of later entries, unless they change the membership, and
+///   the [acknowledgements](passes) of later entries;
 /// - everything else waits until the writes before it are durable.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Writes<I, E> {
@@ -34,19 +37,22 @@ pub(super) struct Writes<I, E> {
     waiting: VecDeque<(u64, Action)>,
     /// How many of `waiting` send entries. Later entries must not overtake them.
     waiting_sends: usize,
-    /// How many of `waiting` install a snapshot or write entries after one. No log action may overtake them.
+    /// How many of `waiting` install a snapshot or write entries after one. No log action may
+    /// overtake them.
     waiting_writes: usize,
-    /// Running counts of the writes that the core has requested, that the driver has received, that the current sync covers, and that are
-    /// durable.
+    /// Running counts of the writes that the core has requested, that the driver has received, that
+    /// the current sync covers, and that are durable.
     requested: u64,
     written: u64,
     syncing: u64,
     synced: u64,
-    /// When the oldest entries in the current sync started to wait. `None` if no sync is in progress.
+    /// When the oldest entries in the current sync started to wait. `None` if no sync is in
+    /// progress.
     pub(super) sync_since: Option<I>,
     /// The node is stalled once those entries have waited for longer than this.
     pub(super) stall_timeout: Duration,
-    /// The value of `sync_since` for the next sync, if the driver has received a write during the current one.
+    /// The value of `sync_since` for the next sync, if the driver has received a write during the
+    /// current one.
     next_since: Option<I>,
     /// The commit index of the latest `Commit` that was executed.
     committed: LogIndex,
@@ -57,7 +63,8 @@ pub(super) struct Writes<I, E> {
     /// This node, and the last term in which it has gained leadership.
     id: NodeId,
     pub(super) led: Option<Term>,
-    /// The receiver, term and start of the last entries for a removed member, and the round in which they were sent.
+    /// The receiver, term and start of the last entries for a removed member, and the round in
+    /// which they were sent.
     pub(super) sent_to_removed: Option<((NodeId, Term, LogIndex), Round)>,
 }
 
@@ -111,11 +118,13 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         }
     }
 
-    /// Whether the action stores this node's vote for itself in a later term, while a commit of the term that it has led still waits. The
-    /// action then waits too, and so do all later ones. `earlier` holds the actions before it that have not been queued yet.
+    /// Whether the action stores this node's vote for itself in a later term, while a commit of the
+    /// term that it has led still waits. The action then waits too, and so do all later ones.
+    /// `earlier` holds the actions before it that have not been queued yet.
     ///
-    /// A leader counts its own copy of an entry before that is durable, and may append a membership change on the strength of that
-    /// commit. If it campaigned with that log and then lost the entry in a crash, its election would rest on a commit that never happened.
+    /// A leader counts its own copy of an entry before that is durable, and may append a membership
+    /// change on the strength of that commit. If it campaigned with that log and then lost the
+    /// entry in a crash, its election would rest on a commit that never happened.
     #[inline]
     pub(super) fn delays_campaign(&self, action: &Action, earlier: &[Action]) -> bool {
         matches!(action, Action::Persist(hard) if self.precedes_own_commit(hard, earlier))
@@ -130,8 +139,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
             && waiting.any(is_own_commit)
     }
 
-    /// Whether the action commits only durable entries. The commit index is piggybacked on later entries, and must not have to wait for
-    /// their sync.
+    /// Whether the action commits only durable entries. The commit index is piggybacked on later
+    /// entries, and must not have to wait for their sync.
     #[inline]
     fn commits_stable(&self, action: &Action) -> bool {
         matches!(action, Action::Log(LogAction::Commit { through }) if through.index <= self.stable)
@@ -198,8 +207,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         })
     }
 
-    /// Whether there is nothing to do until the next event arrives or the current sync completes. `pending` holds the actions that have
-    /// been neither queued nor returned yet.
+    /// Whether there is nothing to do until the next event arrives or the current sync completes.
+    /// `pending` holds the actions that have been neither queued nor returned yet.
     pub(super) fn is_idle(&self, pending: &[Action]) -> bool {
         let begins = self.sync_since.is_none() && self.written > self.synced;
         let mut after_snapshot = false;
@@ -227,7 +236,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         if self.sync_since.is_some() {
             self.next_since.get_or_insert_with(now);
         }
-        // A commit may depend on the majority of the new membership, so it must wait until the change is durable.
+        // A commit may depend on the majority of the new membership, so it must wait until the
+        // change is durable.
         let stable = append.change.map_or(append.after, |_| LogIndex(0));
         self.stable = self.stable.min(stable);
         self.next_stable = self.next_stable.min(stable);
@@ -248,7 +258,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
         }
     }
 
-    /// Starts a sync if there are unsynced writes and no sync is in progress. Returns whether it did.
+    /// Starts a sync if there are unsynced writes and no sync is in progress. Returns whether it
+    /// did.
     pub(super) fn begin_sync(&mut self, now: impl Fn() -> I) -> bool {
         let begins = self.sync_since.is_none() && self.written > self.synced;
         if begins {
@@ -267,13 +278,17 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     }
 }
 
-/// Whether the action is a commit, and `earlier` acknowledges entries after it. A busy follower always has such an acknowledgement that waits
-/// for the next sync. If commits waited behind it, each of the follower's reads and writes would take that sync longer.
+/// Whether the action is a commit, and `earlier` acknowledges entries after it. A busy follower
+/// always has such an acknowledgement that waits for the next sync. If commits waited behind it,
+/// each of the follower's reads and writes would take that sync longer.
 ///
-/// For other nodes, this is the same as a delay of that message. The commit itself still waits for everything that it depends on:
-/// - A truncation lowers `stable` to the last entry that it keeps, so no commit mistakes a replaced entry on the disk for the new one.
+/// For other nodes, this is the same as a delay of that message. The commit itself still waits for
+/// everything that it depends on:
+/// - A truncation lowers `stable` to the last entry that it keeps, so no commit mistakes a replaced
+///   entry on the disk for the new one.
 /// - A membership change lowers `stable` to zero until it is durable.
-/// - The installation of a snapshot, the writes after it and earlier commits wait in the queue, where a commit passes none of them.
+/// - The installation of a snapshot, the writes after it and earlier commits wait in the queue,
+///   where a commit passes none of them.
 fn passes(action: &Action, earlier: &Action) -> bool {
     let (Action::Log(LogAction::Commit { through: commit }), Action::Send { message, .. }) =
         (action, earlier)

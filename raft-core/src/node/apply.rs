@@ -1,7 +1,8 @@
 //! Hands committed entries to the driver, except those that its state already includes.
 //!
-//! A state on disk may be ahead of the snapshot and even of the log. Its index only suppresses outputs. It never raises the commit index,
-//! because it has no term: this node's entry at that index may be one that a later leader has replaced.
+//! A state on disk may be ahead of the snapshot and even of the log. Its index only suppresses
+//! outputs. It never raises the commit index, because it has no term: this node's entry at that
+//! index may be one that a later leader has replaced.
 
 use super::identity::Identity;
 use super::log::{RUN_OVERHEAD, Run, distance};
@@ -10,12 +11,14 @@ use crate::membership::{Change, Membership};
 use crate::types::LogIndex;
 
 impl<T, I: Time> Node<T, I> {
-    /// Says that the state already includes the entries up to this one, so that the node returns no [`Apply`](Next::Apply) and no
-    /// [`Load`](Next::Load) for them. Zero suppresses nothing.
+    /// Says that the state already includes the entries up to this one, so that the node returns no
+    /// [`Apply`](Next::Apply) and no [`Load`](Next::Load) for them. Zero suppresses nothing.
     ///
-    /// This is for a database that stores its applied index together with its data. Call it after [`restore`](Node::restore), and after a
-    /// `Load` that has imported a later state than its snapshot's. **Make the database durable before each [`Rewrite`](Next::Rewrite) is**,
-    /// with at least the index of the latest [`SnapshotPoint`](super::SnapshotPoint), because that record discards the entries.
+    /// This is for a database that stores its applied index together with its data. Call it after
+    /// [`restore`](Node::restore), and after a `Load` that has imported a later state than its
+    /// snapshot's. **Make the database durable before each [`Rewrite`](Next::Rewrite) is**, with at
+    /// least the index of the latest [`SnapshotPoint`](super::SnapshotPoint), because that record
+    /// discards the entries.
     pub fn already_applied(&mut self, index: LogIndex) {
         self.in_state = index;
         // While a `Load` waits, the applied entry is the last one of its snapshot.
@@ -28,13 +31,14 @@ impl<T, I: Time> Node<T, I> {
         index <= self.in_state && self.in_state > LogIndex(0)
     }
 
-    /// The last entry that the node has applied, loaded or skipped. It also counts the entries that hold no command.
+    /// The last entry that the node has applied, loaded or skipped. It also counts the entries that
+    /// hold no command.
     pub fn applied(&self) -> LogIndex {
         self.applied.index
     }
 
-    /// The members as of the [applied](Node::applied) entry. There are none until the node has joined its cluster. Those of
-    /// [`state`](Node::state) are newer, but may not be committed.
+    /// The members as of the [applied](Node::applied) entry. There are none until the node has
+    /// joined its cluster. Those of [`state`](Node::state) are newer, but may not be committed.
     pub fn members(&self) -> &Membership {
         &self.members
     }

@@ -1,7 +1,8 @@
 //! Membership changes, from the driver's request until their last entry is in the log.
 //!
-//! Release 0.2.0 can store neither a demotion nor a change of address. So in a cluster that began with that release, the leader first asks
-//! every member for its support. It also asks a member at its new address, so that a mistyped address never reaches the log.
+//! Release 0.2.0 can store neither a demotion nor a change of address. So in a cluster that began
+//! with that release, the leader first asks every member for its support. It also asks a member at
+//! its new address, so that a mistyped address never reaches the log.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -31,7 +32,8 @@ pub(super) struct PendingChange<T, I> {
     ticket: T,
     /// When to repeat the request for support.
     repeat: Option<I>,
-    /// Whether that request is being sent. Only it goes to a new address, so that a wrong one does not cut the member off.
+    /// Whether that request is being sent. Only it goes to a new address, so that a wrong one does
+    /// not cut the member off.
     is_asking: bool,
     /// Whether each member that has responded runs a current release.
     responses: BTreeMap<NodeId, bool>,
@@ -64,36 +66,41 @@ impl From<ChangeRefusal> for Attempt {
 }
 
 impl<T, I: Time> Node<T, I> {
-    /// On the leader, adds a node as a learner unless it is one, and makes it a voter once it has caught up. The ticket comes back in
-    /// [`Ready`](Next::Ready) or [`Failed`](Next::Failed). After a failure the node may remain a learner, and another call continues from
-    /// there.
+    /// On the leader, adds a node as a learner unless it is one, and makes it a voter once it has
+    /// caught up. The ticket comes back in [`Ready`](Next::Ready) or [`Failed`](Next::Failed).
+    /// After a failure the node may remain a learner, and another call continues from there.
     pub fn add_voter(&mut self, id: NodeId, address: &str, ticket: T) {
         self.request_change(Goal::Members(Change::Promote(id)), address, ticket);
     }
 
-    /// On the leader, adds a member that receives the log and serves reads, but does not vote. The ticket comes back in
-    /// [`Ready`](Next::Ready) or [`Failed`](Next::Failed).
+    /// On the leader, adds a member that receives the log and serves reads, but does not vote. The
+    /// ticket comes back in [`Ready`](Next::Ready) or [`Failed`](Next::Failed).
     pub fn add_learner(&mut self, id: NodeId, address: &str, ticket: T) {
         self.request_change(Goal::Members(Change::AddLearner(id)), address, ticket);
     }
 
-    /// On the leader, removes another member. The ticket comes back in [`Ready`](Next::Ready) or [`Failed`](Next::Failed). Under
-    /// [plain Raft](crate::config::Protocol::Plain), a removed member that has missed its removal disrupts the others until you stop it.
+    /// On the leader, removes another member. The ticket comes back in [`Ready`](Next::Ready) or
+    /// [`Failed`](Next::Failed). Under [plain Raft](crate::config::Protocol::Plain), a removed
+    /// member that has missed its removal disrupts the others until you stop it.
     pub fn remove(&mut self, id: NodeId, ticket: T) {
         self.request_change(Goal::Members(Change::Remove(id)), "", ticket);
     }
 
-    /// On the leader, makes another voter a learner. The ticket comes back in [`Ready`](Next::Ready) or [`Failed`](Next::Failed).
+    /// On the leader, makes another voter a learner. The ticket comes back in
+    /// [`Ready`](Next::Ready) or [`Failed`](Next::Failed).
     ///
-    /// If the cluster began with 0.2.0, every member must be up and upgraded, and the cluster cannot go back afterwards.
+    /// If the cluster began with 0.2.0, every member must be up and upgraded, and the cluster
+    /// cannot go back afterwards.
     pub fn demote(&mut self, id: NodeId, ticket: T) {
         self.request_change(Goal::Members(Change::Demote(id)), "", ticket);
     }
 
-    /// On the leader, changes the address of another member, or its own if there is no other. That member must already respond at the new
-    /// address. The ticket comes back in [`Ready`](Next::Ready) or [`Failed`](Next::Failed).
+    /// On the leader, changes the address of another member, or its own if there is no other. That
+    /// member must already respond at the new address. The ticket comes back in
+    /// [`Ready`](Next::Ready) or [`Failed`](Next::Failed).
     ///
-    /// If the cluster began with 0.2.0, every member must be up and upgraded, and the cluster cannot go back afterwards.
+    /// If the cluster began with 0.2.0, every member must be up and upgraded, and the cluster
+    /// cannot go back afterwards.
     pub fn set_address(&mut self, id: NodeId, address: &str, ticket: T) {
         self.request_change(Goal::Address(id), address, ticket);
     }
@@ -252,7 +259,8 @@ impl<T, I: Time> Node<T, I> {
         Err(ChangeRefusal::NoResponse)
     }
 
-    /// A member with another address does not count. Adding it again is then refused, so that the new address is not ignored.
+    /// A member with another address does not count. Adding it again is then refused, so that the
+    /// new address is not ignored.
     fn is_member_at(&self, id: NodeId, address: &Data) -> bool {
         self.state().membership().slot_of(id).is_some()
             && self.log.address(id, self.log.last()) == Some(address)

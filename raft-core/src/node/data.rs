@@ -1,5 +1,5 @@
-//! Shared bytes, and the batches of entries that they hold. The log, the records, the packets and the applied commands all refer to one
-//! copy of each batch.
+//! Shared bytes, and the batches of entries that they hold. The log, the records, the packets and
+//! the applied commands all refer to one copy of each batch.
 
 #[cfg(not(target_has_atomic = "ptr"))]
 use alloc::rc::Rc as Arc;
@@ -13,15 +13,17 @@ use core::ops::Deref;
 use crate::engine::Payload;
 use crate::types::NodeId;
 
-/// Each entry starts with a little-endian `u32`: zero if the entry has no content, and otherwise one more than the length of its content.
+/// Each entry starts with a little-endian `u32`: zero if the entry has no content, and otherwise
+/// one more than the length of its content.
 pub(super) const PREFIX: usize = size_of::<u32>();
 
-/// Set in the prefix of an entry that gives a member a new address. Its content is the member's id, as a little-endian `u64`, and then the
-/// address. Such an entry is alone in its batch, so that a node finds it without reading the others.
+/// Set in the prefix of an entry that gives a member a new address. Its content is the member's id,
+/// as a little-endian `u64`, and then the address. Such an entry is alone in its batch, so that a
+/// node finds it without reading the others.
 const NEW_ADDRESS: u32 = 1 << 31;
 
-/// A command or a state. It dereferences to `[u8]`, and is cheap to clone. A command keeps the whole batch that it arrived in alive, so
-/// copy it if you keep it for long.
+/// A command or a state. It dereferences to `[u8]`, and is cheap to clone. A command keeps the
+/// whole batch that it arrived in alive, so copy it if you keep it for long.
 #[derive(Clone, Default)]
 pub struct Data {
     /// `None` saves the allocation for empty data.
@@ -91,7 +93,8 @@ impl fmt::Debug for Data {
     }
 }
 
-/// The content of consecutive entries. An entry holds a command, a member's address, the cluster's identity, or nothing.
+/// The content of consecutive entries. An entry holds a command, a member's address, the cluster's
+/// identity, or nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Batch {
     pub(super) count: u32,

@@ -1,4 +1,5 @@
-//! Fetches a snapshot from the leader, and installs it. The follower asks for each chunk, and repeats a request after a silence.
+//! Fetches a snapshot from the leader, and installs it. The follower asks for each chunk, and
+//! repeats a request after a silence.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -12,7 +13,8 @@ use crate::action::{Action, LogAction};
 use crate::event::Event;
 use crate::types::{LogIndex, NodeId};
 
-/// A follower repeats its request after one election timeout. On a slow link, that wait doubles at most this often.
+/// A follower repeats its request after one election timeout. On a slow link, that wait doubles at
+/// most this often.
 pub(super) const MAX_DOUBLINGS: u32 = 4;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -30,7 +32,8 @@ struct Download<I> {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Downloads<I> {
     current: Option<Box<Download<I>>>,
-    /// The snapshots whose `InstallSnapshot` is pending in the engine, each with the identity of its sender.
+    /// The snapshots whose `InstallSnapshot` is pending in the engine, each with the identity of
+    /// its sender.
     received: VecDeque<(Snapshot, Identity)>,
 }
 
@@ -55,7 +58,8 @@ impl<I> Downloads<I> {
 }
 
 impl<T, I: Time> Node<T, I> {
-    /// Starts a download, or repeats its latest request. The engine asks for this with every round of heartbeats.
+    /// Starts a download, or repeats its latest request. The engine asks for this with every round
+    /// of heartbeats.
     #[cold]
     pub(super) fn fetch(&mut self, from: NodeId, at_least: LogIndex, now: I) {
         let log = self.state().log();
@@ -99,7 +103,8 @@ impl<T, I: Time> Node<T, I> {
         {
             return Err(PacketRefusal::Impossible);
         }
-        // The follower does not know where the state ends, so such chunks normally outlive the download.
+        // The follower does not know where the state ends, so such chunks normally outlive the
+        // download.
         let is_beyond_end = !is_first && chunk.bytes.is_empty();
         match self.add_chunk(from, chunk) {
             Err(PacketRefusal::Stale) if is_beyond_end => Ok(()),
@@ -124,7 +129,8 @@ impl<T, I: Time> Node<T, I> {
             (Some((.., window)), None) => window.add(chunk.offset, chunk.bytes, chunk.is_last)?,
             (None, None) | (Some(_), Some(_)) => return Err(PacketRefusal::Stale),
         }
-        // The wait shrinks only if it was long enough. Otherwise every chunk on a slow link would be requested several times.
+        // The wait shrinks only if it was long enough. Otherwise every chunk on a slow link would
+        // be requested several times.
         if !core::mem::take(&mut download.was_repeated) {
             download.doublings = download.doublings.saturating_sub(1);
         }

@@ -1,12 +1,15 @@
-//! The encoding of records and packets (feature `wire`): one byte for the kind, one for the version, and then the value in postcard format.
-//! Every later release must decode versions 1 and 2 of a record.
+//! The encoding of records and packets (feature `wire`): one byte for the kind, one for the
+//! version, and then the value in postcard format. Every later release must decode versions 1 and 2
+//! of a record.
 //!
-//! Version 1 is that of 0.2.0. Version 2 appends the cluster's [`Identity`], and its entries may demote a voter or change an address. A value
-//! that needs neither has version 1, so that an upgraded cluster can go back.
+//! Version 1 is that of 0.2.0. Version 2 appends the cluster's [`Identity`], and its entries may
+//! demote a voter or change an address. A value that needs neither has version 1, so that an
+//! upgraded cluster can go back.
 //!
-//! Four kinds of packet must be harmless to 0.2.0, whose transport may close a connection on a packet that does not decode. So they travel
-//! as packets of reads, with a nonce whose `start` no node can have. Such a node echoes the nonce of a `RequestTerm`, which shows its
-//! release, and drops the others as stale.
+//! Four kinds of packet must be harmless to 0.2.0, whose transport may close a connection on a
+//! packet that does not decode. So they travel as packets of reads, with a nonce whose `start` no
+//! node can have. Such a node echoes the nonce of a `RequestTerm`, which shows its release, and
+//! drops the others as stale.
 
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
@@ -30,12 +33,14 @@ const PACKET: u8 = b'P';
 const FIRST_VERSION: u8 = 1;
 const VERSION: u8 = 2;
 
-/// The `start` of the nonces that belong to no read. A request has the first, so only a current release sends the second.
+/// The `start` of the nonces that belong to no read. A request has the first, so only a current
+/// release sends the second.
 const RESERVED_START: u64 = 0;
 const CURRENT_START: u64 = u64::MAX;
 
 impl Record {
-    /// Encodes the record. The bytes have no checksum and do not state their length, so a file must add both.
+    /// Encodes the record. The bytes have no checksum and do not state their length, so a file must
+    /// add both.
     pub fn encode(&self) -> Vec<u8> {
         let is_new = |run: &Run| needs_version_2(run.append.change, &run.batch);
         let has_new_entries = match &self.0.content {
@@ -72,7 +77,8 @@ impl Packet {
     ///
     /// # Errors
     ///
-    /// [`DecodeError`] if these are not the bytes of a packet, or if a later release sent them. Drop them in that case.
+    /// [`DecodeError`] if these are not the bytes of a packet, or if a later release sent them.
+    /// Drop them in that case.
     pub fn decode(bytes: &[u8]) -> Result<Packet, DecodeError> {
         let ((cluster, body), identity) = decode(PACKET, bytes)?;
         Ok(Packet {

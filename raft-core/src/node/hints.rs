@@ -1,9 +1,9 @@
 //! Passes on hints that the leader has failed, unless this node's hints have proved false.
 //!
-//! Each false hint can cost an election, so a transport that keeps losing its connections could keep
-//! the cluster from working. A hint was false if the suspect still sends packets. The winner of a
-//! needless election always finds that out, because the former leader responds to its heartbeats.
-//! So each such election silences the hints of at least one node.
+//! Each false hint can cost an election, so a transport that keeps losing its connections could
+//! keep the cluster from working. A hint was false if the suspect still sends packets. The winner
+//! of a needless election always finds that out, because the former leader responds to its
+//! heartbeats. So each such election silences the hints of at least one node.
 
 use super::{Node, Time};
 use crate::event::Event;
@@ -22,7 +22,8 @@ pub(super) struct Hints<I> {
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Trust<I> {
     Full,
-    /// The node has acted on a hint. A later packet of the suspect may come from a restarted process.
+    /// The node has acted on a hint. A later packet of the suspect may come from a restarted
+    /// process.
     OnTrial {
         suspect: NodeId,
         until: I,

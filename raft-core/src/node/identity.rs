@@ -1,10 +1,13 @@
-//! Keeps the logs of two clusters from mixing. Their entries can have equal terms and indexes, so Raft would take one log for the other.
+//! Keeps the logs of two clusters from mixing. Their entries can have equal terms and indexes, so
+//! Raft would take one log for the other.
 //!
-//! Clusters that began with different members or states differ in their [`ClusterId`](super::log::ClusterId). But a cluster that is
-//! bootstrapped again has the same id as the earlier one. So the first entry of a log holds a random number, which becomes the cluster's
-//! identity when that entry is committed. Every packet carries both.
+//! Clusters that began with different members or states differ in their
+//! [`ClusterId`](super::log::ClusterId). But a cluster that is bootstrapped again has the same id
+//! as the earlier one. So the first entry of a log holds a random number, which becomes the
+//! cluster's identity when that entry is committed. Every packet carries both.
 //!
-//! The invariant is that a node with a committed identity follows no leader whose first entry holds another one.
+//! The invariant is that a node with a committed identity follows no leader whose first entry holds
+//! another one.
 
 use rand_core::Rng;
 
@@ -78,8 +81,8 @@ impl<T, I: Time> Node<T, I> {
         }
     }
 
-    /// Whether the packet names an entry whose index and term are also in this log. Within one cluster, the first entries would then be
-    /// equal.
+    /// Whether the packet names an entry whose index and term are also in this log. Within one
+    /// cluster, the first entries would then be equal.
     fn seems_to_match(&self, packet: &Packet) -> bool {
         let Some(Message::AppendEntries(request)) = packet.message() else {
             return false;
@@ -92,7 +95,8 @@ impl<T, I: Time> Node<T, I> {
         own.is_some_and(|run| run.append.entries.term == term)
     }
 
-    /// Notes the identity in the entries that begin the log. If they are this leader's own empty entry, it gets a new identity.
+    /// Notes the identity in the entries that begin the log. If they are this leader's own empty
+    /// entry, it gets a new identity.
     #[cold]
     pub(super) fn propose_identity(&mut self, batch: &mut Batch, now: I) {
         let (Identity::Unknown | Identity::Proposed(_)) = self.identity else {
@@ -102,7 +106,8 @@ impl<T, I: Time> Node<T, I> {
         if let Some(bytes) = content.as_deref().and_then(<[u8]>::first_chunk) {
             self.identity = Identity::Proposed(u32::from_le_bytes(*bytes));
         } else if batch.count == 1 {
-            // The length of the election protects a driver whose seed is not random, if its clock is fine enough.
+            // The length of the election protects a driver whose seed is not random, if its clock
+            // is fine enough.
             let noise = self.candidacy.since_vote(now).as_nanos() as u64;
             let identity = SplitMix64(!self.seed ^ noise).next_u32();
             *batch = Batch::single(Some(&identity.to_le_bytes()));
@@ -110,7 +115,8 @@ impl<T, I: Time> Node<T, I> {
         }
     }
 
-    /// Stores that the first entry is committed. The node would otherwise not know that after a restart.
+    /// Stores that the first entry is committed. The node would otherwise not know that after a
+    /// restart.
     pub(super) fn commit_identity(&mut self) {
         if let Identity::Proposed(identity) = self.identity {
             self.identity = Identity::Committed(identity);

@@ -1,8 +1,9 @@
 //! Keeps steady input from starving the syncs and the timers.
 //!
-//! A node attends to those only when it has returned everything that its input has caused. A driver that passes in more input before each
-//! call of `next` would never let it get there. So input that arrives between two outputs waits here until then, as it would in the queue of
-//! a driver that takes input only after a `Wait`.
+//! A node attends to those only when it has returned everything that its input has caused. A driver
+//! that passes in more input before each call of `next` would never let it get there. So input that
+//! arrives between two outputs waits here until then, as it would in the queue of a driver that
+//! takes input only after a `Wait`.
 
 use alloc::collections::VecDeque;
 
@@ -56,10 +57,11 @@ impl<T> Inputs<T> {
 }
 
 impl<T, I: Time> Node<T, I> {
-    /// Handles a packet. The driver must have authenticated `from`. A packet that the node cannot use is dropped and reported.
+    /// Handles a packet. The driver must have authenticated `from`. A packet that the node cannot
+    /// use is dropped and reported.
     ///
-    /// Unless [`next`](Node::next) has last returned `Wait`, the packet waits until the node has finished its earlier work. At most 4,096
-    /// packets can wait.
+    /// Unless [`next`](Node::next) has last returned `Wait`, the packet waits until the node has
+    /// finished its earlier work. At most 4,096 packets can wait.
     #[inline]
     pub fn receive(&mut self, from: NodeId, packet: Packet) {
         if self.inputs.is_busy {

@@ -1,4 +1,5 @@
-//! The entries and the members' addresses, as of the latest record. The state of `Raft` may be ahead of them.
+//! The entries and the members' addresses, as of the latest record. The state of `Raft` may be
+//! ahead of them.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -13,8 +14,9 @@ use crate::types::{LogIndex, LogPosition, NodeId};
 /// The memory that the log needs for a run, apart from the bytes of its entries.
 pub(super) const RUN_OVERHEAD: usize = 128;
 
-/// A hash of the initial members, their addresses and the initial state. Nodes that began differently can have entries with equal terms
-/// and indexes, and would take each other's logs for their own.
+/// A hash of the initial members, their addresses and the initial state. Nodes that began
+/// differently can have entries with equal terms and indexes, and would take each other's logs for
+/// their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct ClusterId(pub(super) u32);
@@ -120,8 +122,8 @@ impl Log {
             .map_or(self.base, |newest| newest.run.end())
     }
 
-    /// Deletes the entries after `run.append.after`, which the log must reach, and appends the run. Returns the member whose address the
-    /// run gives.
+    /// Deletes the entries after `run.append.after`, which the log must reach, and appends the run.
+    /// Returns the member whose address the run gives.
     #[inline]
     pub(super) fn write(&mut self, run: Run) -> Option<NodeId> {
         let after = run.append.after;
@@ -168,7 +170,8 @@ impl Log {
         self.runs.drain(..self.first_after(through));
     }
 
-    /// Replaces the addresses of the entries that a snapshot covers, and so forgets those of removed members.
+    /// Replaces the addresses of the entries that a snapshot covers, and so forgets those of
+    /// removed members.
     pub(super) fn take_addresses(&mut self, header: &Header) {
         let since = header.position.index;
         let covered = self
@@ -230,7 +233,8 @@ impl Log {
         (self.end_offset() - first.offset) as usize + (self.runs.len() - place) * RUN_OVERHEAD
     }
 
-    /// The entry up to which the log must be freed, so that the rest takes at most this much memory.
+    /// The entry up to which the log must be freed, so that the rest takes at most this much
+    /// memory.
     pub(super) fn base_for(&self, memory: usize) -> LogIndex {
         let runs = self.runs.iter().enumerate();
         let excess = runs.take_while(|(place, _)| self.memory_from(*place) > memory);
@@ -239,8 +243,8 @@ impl Log {
             .map_or(self.base, |(_, placed)| placed.run.end())
     }
 
-    /// As many of these entries as fit into one batch of `most_bytes`, but at least one. Returns `None` if they were compacted or
-    /// overwritten.
+    /// As many of these entries as fit into one batch of `most_bytes`, but at least one. Returns
+    /// `None` if they were compacted or overwritten.
     #[inline]
     pub(super) fn read(
         &self,
@@ -287,7 +291,8 @@ impl Log {
         Some(&found.text)
     }
 
-    /// The metadata of the log, which continues this snapshot. A node that has not joined its cluster yet has none.
+    /// The metadata of the log, which continues this snapshot. A node that has not joined its
+    /// cluster yet has none.
     pub(super) fn stored(&self, header: Option<&Header>) -> Result<StoredLog, LogError> {
         let mut stored = header.map_or_else(StoredLog::joining, |header| {
             StoredLog::behind(header.position, header.members.clone())

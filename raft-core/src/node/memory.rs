@@ -1,7 +1,9 @@
-//! Decides which applied entries stay in memory for followers that lag. The stored records do not depend on this.
+//! Decides which applied entries stay in memory for followers that lag. The stored records do not
+//! depend on this.
 //!
-//! By default those since the previous snapshot stay. A driver with many nodes can give each a budget instead. The entries that all members
-//! have acknowledged then go first, because only the others can spare a follower a snapshot.
+//! By default those since the previous snapshot stay. A driver with many nodes can give each a
+//! budget instead. The entries that all members have acknowledged then go first, because only the
+//! others can spare a follower a snapshot.
 
 use alloc::vec::Vec;
 
@@ -12,16 +14,16 @@ use crate::role::SendMode;
 use crate::shrink::Shrink;
 use crate::types::{LogIndex, NodeId};
 
-/// The entries after an offered snapshot may take the memory of this many intervals between snapshots. Otherwise, under steady writes, a slow
-/// transfer would start over forever.
+/// The entries after an offered snapshot may take the memory of this many intervals between
+/// snapshots. Otherwise, under steady writes, a slow transfer would start over forever.
 const TRANSFER_INTERVALS: usize = 9;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Memory {
     /// The argument of the latest `trim_log`.
     budget: Option<usize>,
-    /// The latest entry of which this node or a leader has announced that all members have it. A follower keeps the later ones, in case it
-    /// becomes the leader.
+    /// The latest entry of which this node or a leader has announced that all members have it. A
+    /// follower keeps the later ones, in case it becomes the leader.
     acknowledged: LogIndex,
 }
 
@@ -31,19 +33,23 @@ impl<T, I: Time> Node<T, I> {
         self.log.memory()
     }
 
-    /// Frees the entries that all members have acknowledged, and then the oldest others until [`log_bytes`](Node::log_bytes) is at most
-    /// `budget`. A follower that lags by such an entry needs a snapshot. Entries that this node has not applied always stay.
+    /// Frees the entries that all members have acknowledged, and then the oldest others until
+    /// [`log_bytes`](Node::log_bytes) is at most `budget`. A follower that lags by such an entry
+    /// needs a snapshot. Entries that this node has not applied always stay.
     ///
-    /// From now on, each snapshot repeats this with the latest budget, instead of freeing the entries before the previous snapshot.
+    /// From now on, each snapshot repeats this with the latest budget, instead of freeing the
+    /// entries before the previous snapshot.
     ///
-    /// To share a budget among many nodes, regularly pass the whole budget to each. Then trim the largest logs until the sum fits.
+    /// To share a budget among many nodes, regularly pass the whole budget to each. Then trim the
+    /// largest logs until the sum fits.
     pub fn trim_log(&mut self, budget: usize) {
         self.memory.budget = Some(budget);
         self.free_log(self.acknowledged().max(self.log.base_for(budget)));
         self.log.shrink();
     }
 
-    /// Frees entries after a snapshot has been taken. `previous` is the last entry of the snapshot before it.
+    /// Frees entries after a snapshot has been taken. `previous` is the last entry of the snapshot
+    /// before it.
     pub(super) fn free_log_after_snapshot(&mut self, previous: LogIndex) {
         if let Some(budget) = self.memory.budget {
             return self.trim_log(budget);

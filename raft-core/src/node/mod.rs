@@ -2,17 +2,22 @@
 //!
 //! # Why `Node` is safe
 //!
-//! `Node` and the member share the *engine*, which lets many writes share a sync. `engine/writes.rs` explains which actions may overtake a
-//! sync. `Node` adds these rules:
+//! `Node` and the member share the *engine*, which lets many writes share a sync.
+//! `engine/writes.rs` explains which actions may overtake a sync. `Node` adds these rules:
 //!
-//! - **One record holds the snapshot, the vote and the remaining log**, so no crash can separate them.
-//! - **Nothing that follows a vote or a received snapshot is executed until its record is durable.** The core learns of a snapshot before
-//!   that, just as it learns of an entry before it is synced.
-//! - **Each packet identifies its cluster**, so that the logs of two clusters do not mix. `identity.rs` explains how. Clusters from before
-//!   0.3.0 differ only by their initial addresses and state, and those that were converted from 0.1.8 not at all.
-//! - **Commands are not forwarded to the leader.** A repeated packet would run one twice, which only the member's sessions prevent.
+//! - **One record holds the snapshot, the vote and the remaining log**, so no crash can separate
+//!   them.
+//! - **Nothing that follows a vote or a received snapshot is executed until its record is
+//!   durable.** The core learns of a snapshot before that, just as it learns of an entry before it
+//!   is synced.
+//! - **Each packet identifies its cluster**, so that the logs of two clusters do not mix.
+//!   `identity.rs` explains how. Clusters from before 0.3.0 differ only by their initial addresses
+//!   and state, and those that were converted from 0.1.8 not at all.
+//! - **Commands are not forwarded to the leader.** A repeated packet would run one twice, which
+//!   only the member's sessions prevent.
 //!
-//! `requests.rs` explains when a proposal has failed, `reads.rs` why reads are linearizable, and `packet.rs` how addresses travel.
+//! `requests.rs` explains when a proposal has failed, `reads.rs` why reads are linearizable, and
+//! `packet.rs` how addresses travel.
 
 mod apply;
 mod changes;
@@ -92,7 +97,8 @@ use syncs::Syncs;
 /// The length of the longest address, in bytes.
 pub const MAX_ADDRESS: usize = 255;
 
-/// While a node waits for its vote or a snapshot to become durable, it drops packets once this many actions are pending.
+/// While a node waits for its vote or a snapshot to become durable, it drops packets once this many
+/// actions are pending.
 const MAX_PENDING_ACTIONS: usize = 4_096;
 
 /// A point in time, such as an `Instant`, or a [`Duration`] since the start.
@@ -102,29 +108,34 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<Output = Duration>> Time fo
 
 type Core<I> = Engine<SplitMix64, I, Batch>;
 
-/// A Raft node that owns its log. You write the transport, the storage and the state machine, and execute what [`next`](Node::next)
-/// returns. The [crate's documentation](crate#running-a-log) shows the whole loop.
+/// A Raft node that owns its log. You write the transport, the storage and the state machine, and
+/// execute what [`next`](Node::next) returns. The [crate's documentation](crate#running-a-log)
+/// shows the whole loop.
 ///
-/// Commands and states are bytes, in an encoding of your choice. `T` is a *ticket*: any value that identifies a request, such as the sender
-/// of a channel. Each ticket comes back exactly once, within about [`Limits::request_timeout`]. `I` is a point in time.
+/// Commands and states are bytes, in an encoding of your choice. `T` is a *ticket*: any value that
+/// identifies a request, such as the sender of a channel. Each ticket comes back exactly once,
+/// within about [`Limits::request_timeout`]. `I` is a point in time.
 ///
 /// # Runtimes
 ///
-/// Callback-based runtimes such as libuv need one function that executes what `Node::next` returns until it is `Wait`, and then sets a
-/// timer. Call it at startup and after each input.
+/// Callback-based runtimes such as libuv need one function that executes what `Node::next` returns
+/// until it is `Wait`, and then sets a timer. Call it at startup and after each input.
 ///
-/// `Node` does no I/O, so thousands of nodes can share a socket, a disk and a timer wheel. To share a sync, write the records of all nodes,
-/// sync once, and then call `synced` on those that had asked for it. When a heartbeat postpones a deadline, you can leave the old timer in
-/// the wheel: when it fires, `next` returns the remaining time.
+/// `Node` does no I/O, so thousands of nodes can share a socket, a disk and a timer wheel. To share
+/// a sync, write the records of all nodes, sync once, and then call `synced` on those that had
+/// asked for it. When a heartbeat postpones a deadline, you can leave the old timer in the wheel:
+/// when it fires, `next` returns the remaining time.
 ///
-/// The entries since the last two snapshots stay in memory, which by default is up to 32 MiB for each node. Many nodes should share a budget
-/// with [`trim_log`](Node::trim_log) instead. The member of `raft-replica` can read older entries from disk.
+/// The entries since the last two snapshots stay in memory, which by default is up to 32 MiB for
+/// each node. Many nodes should share a budget with [`trim_log`](Node::trim_log) instead. The
+/// member of `raft-replica` can read older entries from disk.
 ///
 /// # Acting as the leader
 ///
-/// Stop long-running work when the [lease](crate#leadership-and-leases) expires. No action announces this, so after each
-/// `NodeReport::Leadership`, pass `node.lease().term_and_end()` to the thread that does the work. To shut down without an outage, stop the
-/// work, and then call [`transfer`](Node::transfer).
+/// Stop long-running work when the [lease](crate#leadership-and-leases) expires. No action
+/// announces this, so after each `NodeReport::Leadership`, pass `node.lease().term_and_end()` to
+/// the thread that does the work. To shut down without an outage, stop the work, and then call
+/// [`transfer`](Node::transfer).
 ///
 /// # Model checking
 ///
@@ -165,7 +176,8 @@ pub struct Node<T, I = Duration> {
     requests: Requests<T, I>,
     /// The membership change that is not in the log yet.
     change: Option<Box<PendingChange<T, I>>>,
-    /// The number of the latest change. It begins at the seed, so that a response from before a restart does not count.
+    /// The number of the latest change. It begins at the seed, so that a response from before a
+    /// restart does not count.
     change_number: u64,
     reads: Reads<T, I>,
     hints: Hints<I>,
@@ -179,18 +191,22 @@ pub struct Node<T, I = Duration> {
 }
 
 impl<T, I: Time> Node<T, I> {
-    /// Starts a node from all of its stored records, in order. For a first start, pass only [`Record::bootstrap`] or [`Record::joining`].
-    /// Never do that because the records are missing: the node would forget its vote and the entries that it has acknowledged.
+    /// Starts a node from all of its stored records, in order. For a first start, pass only
+    /// [`Record::bootstrap`] or [`Record::joining`]. Never do that because the records are missing:
+    /// the node would forget its vote and the entries that it has acknowledged.
     ///
-    /// The seed should be random. It spreads the election timeouts, and tells a new cluster from an earlier one with the same addresses.
+    /// The seed should be random. It spreads the election timeouts, and tells a new cluster from an
+    /// earlier one with the same addresses.
     ///
-    /// The node begins with a [`Rewrite`](Next::Rewrite) and a [`Sync`](Next::Sync), which remove a torn record and make durable what only
-    /// the page cache held. For a database, see [`keep_records`](Node::keep_records) and [`already_applied`](Node::already_applied).
+    /// The node begins with a [`Rewrite`](Next::Rewrite) and a [`Sync`](Next::Sync), which remove a
+    /// torn record and make durable what only the page cache held. For a database, see
+    /// [`keep_records`](Node::keep_records) and [`already_applied`](Node::already_applied).
     ///
     /// # Errors
     ///
-    /// [`RecordError`] if there are no records, if one is missing between others, or if they belong to another node. A node cannot notice
-    /// that its last records are missing. Its leader can, and then [reports](Report::EntriesLost) that and sends the entries again.
+    /// [`RecordError`] if there are no records, if one is missing between others, or if they belong
+    /// to another node. A node cannot notice that its last records are missing. Its leader can, and
+    /// then [reports](Report::EntriesLost) that and sends the entries again.
     pub fn restore(
         config: Config,
         limits: Limits,
@@ -248,10 +264,11 @@ impl<T, I: Time> Node<T, I> {
         Ok(node)
     }
 
-    /// Returns the next thing to do. Execute it before you call this again. If the storage fails, drop the node and restore it.
+    /// Returns the next thing to do. Execute it before you call this again. If the storage fails,
+    /// drop the node and restore it.
     ///
-    /// `now` must read a monotonic clock, and not return a cached time. For leases, that clock must keep counting while the machine is
-    /// suspended.
+    /// `now` must read a monotonic clock, and not return a cached time. For leases, that clock must
+    /// keep counting while the machine is suspended.
     pub fn next(&mut self, now: impl Fn() -> I) -> Next<T> {
         if !core::mem::replace(&mut self.inputs.is_busy, true) && self.inputs.is_waiting {
             self.admit_inputs();
@@ -383,7 +400,8 @@ impl<T, I: Time> Node<T, I> {
     #[inline(never)]
     fn on_report(&mut self, report: Report) {
         if let Report::EntriesLost { follower } = report {
-            // Otherwise the follower would stay behind, and its vote could elect a leader without those entries.
+            // Otherwise the follower would stay behind, and its vote could elect a leader without
+            // those entries.
             self.engine.step(Event::ForgetProgress { follower });
         } else if let Report::Transition { role, reason, .. } = report {
             self.outdated.on_transition(role);
@@ -393,7 +411,8 @@ impl<T, I: Time> Node<T, I> {
         }
     }
 
-    /// The engine has set the timer itself. Every role does that regularly, so this is also the time for chores.
+    /// The engine has set the timer itself. Every role does that regularly, so this is also the
+    /// time for chores.
     #[inline(never)]
     fn on_timer_set(&mut self, timer: Timer, number: u64, now: impl Fn() -> I) {
         if timer == Timer::Election {
@@ -403,7 +422,8 @@ impl<T, I: Time> Node<T, I> {
         self.shrink_queues();
     }
 
-    /// Attends to snapshots, requests and waiting input, and returns how long to wait unless that has caused more work.
+    /// Attends to snapshots, requests and waiting input, and returns how long to wait unless that
+    /// has caused more work.
     #[inline]
     fn wait(&mut self, time: Duration, now: impl Fn() -> I) -> Option<Duration> {
         self.capture_if_due();
@@ -448,8 +468,9 @@ impl<T, I: Time> Node<T, I> {
         }
     }
 
-    /// Starts to transfer leadership to a voter, or to the most up-to-date one, and returns that voter. Keep running the loop until
-    /// [`state`](Node::state) names another leader. [`Event::TransferLeadership`] explains `stopped`, which is `true` unless you act on the
+    /// Starts to transfer leadership to a voter, or to the most up-to-date one, and returns that
+    /// voter. Keep running the loop until [`state`](Node::state) names another leader.
+    /// [`Event::TransferLeadership`] explains `stopped`, which is `true` unless you act on the
     /// [`lease`](Node::lease) and such work may still be running.
     ///
     /// # Errors
@@ -469,7 +490,8 @@ impl<T, I: Time> Node<T, I> {
         Ok(to)
     }
 
-    /// Keeps this node from campaigning until [`resume`](Node::resume) or a restart. See [`Event::Pause`].
+    /// Keeps this node from campaigning until [`resume`](Node::resume) or a restart. See
+    /// [`Event::Pause`].
     pub fn pause(&mut self) {
         self.engine.step(Event::Pause);
     }
@@ -479,14 +501,15 @@ impl<T, I: Time> Node<T, I> {
         self.engine.step(Event::Resume);
     }
 
-    /// The role, the leader and the members. They may be ahead of what [`next`](Node::next) has returned.
+    /// The role, the leader and the members. They may be ahead of what [`next`](Node::next) has
+    /// returned.
     #[inline]
     pub fn state(&self) -> &State {
         self.engine.raft().state()
     }
 
-    /// On the leader, how far a member's log is known to match, and how the leader sends it entries. Compare [`Progress::matched`] with the
-    /// commit index of [`state`](Node::state).
+    /// On the leader, how far a member's log is known to match, and how the leader sends it
+    /// entries. Compare [`Progress::matched`] with the commit index of [`state`](Node::state).
     #[inline]
     pub fn progress(&self, id: NodeId) -> Option<&Progress> {
         let Role::Leader(leader) = self.state().role() else {
@@ -496,7 +519,8 @@ impl<T, I: Time> Node<T, I> {
         leader.replication.as_ref()?.progress.get(slot)
     }
 
-    /// The lease. Check it with a fresh clock reading immediately before you act as the leader outside the log.
+    /// The lease. Check it with a fresh clock reading immediately before you act as the leader
+    /// outside the log.
     pub fn lease(&self) -> &Lease<I> {
         self.engine.lease()
     }

@@ -1,4 +1,5 @@
-//! Turns the engine's messages into packets, dispatches the packets that arrive, and tracks where the other nodes are.
+//! Turns the engine's messages into packets, dispatches the packets that arrive, and tracks where
+//! the other nodes are.
 
 use super::data::{Batch, Data};
 use super::packet::Body;
@@ -87,8 +88,9 @@ impl<T, I: Time> Node<T, I> {
         Ok(())
     }
 
-    /// Notes the address that a sender has given. It comes from the sender's log, so it overrides this log's only if that log is newer.
-    /// Otherwise a voter that has moved and lags would keep diverting its own packets.
+    /// Notes the address that a sender has given. It comes from the sender's log, so it overrides
+    /// this log's only if that log is newer. Otherwise a voter that has moved and lags would keep
+    /// diverting its own packets.
     fn on_address(
         &mut self,
         from: NodeId,
@@ -118,8 +120,8 @@ impl<T, I: Time> Node<T, I> {
         Ok(())
     }
 
-    /// The address of a member, or of another node that has contacted this one. If a packet's receiver has none, drop the packet: the
-    /// address arrives with that node's next heartbeat.
+    /// The address of a member, or of another node that has contacted this one. If a packet's
+    /// receiver has none, drop the packet: the address arrives with that node's next heartbeat.
     pub fn address(&self, id: NodeId) -> Option<&str> {
         let logged = self.log.address(id, self.log.last());
         let heard = self.heard.get(&id);
@@ -146,7 +148,8 @@ impl<T, I: Time> Node<T, I> {
         Next::Send { to, packet }
     }
 
-    /// Returns `None` if the message is redundant, must wait, or has entries that are no longer in the log.
+    /// Returns `None` if the message is redundant, must wait, or has entries that are no longer in
+    /// the log.
     #[inline]
     pub(super) fn pack(&mut self, to: NodeId, message: Message) -> Option<Body> {
         self.pause_trial();

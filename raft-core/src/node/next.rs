@@ -10,15 +10,18 @@ use crate::report::Report;
 use crate::types::{LogIndex, NodeId};
 use crate::words::in_words;
 
-/// What the driver of a [`Node`](crate::Node) must do next. `T` is a ticket. Only a [`Report`](Next::Report) may be ignored.
+/// What the driver of a [`Node`](crate::Node) must do next. `T` is a ticket. Only a
+/// [`Report`](Next::Report) may be ignored.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[must_use = "execute everything that `next` returns, in order"]
 pub enum Next<T> {
     /// Store this record after the earlier ones. It need not be durable yet.
     Write(Record),
-    /// Replace all stored records with this one, atomically: a crash must leave either the old records or the new one.
+    /// Replace all stored records with this one, atomically: a crash must leave either the old
+    /// records or the new one.
     Rewrite(Record),
-    /// Make all records so far durable, then call [`synced`](crate::Node::synced). The loop may continue meanwhile.
+    /// Make all records so far durable, then call [`synced`](crate::Node::synced). The loop may
+    /// continue meanwhile.
     Sync,
     /// Send a packet. The network may lose, duplicate, reorder and delay it.
     Send {
@@ -27,8 +30,8 @@ pub enum Next<T> {
         /// The packet.
         packet: Packet,
     },
-    /// Apply a committed command to the state. After a restart, the commands since the last snapshot are applied again, unless they are
-    /// [already applied](crate::Node::already_applied).
+    /// Apply a committed command to the state. After a restart, the commands since the last
+    /// snapshot are applied again, unless they are [already applied](crate::Node::already_applied).
     Apply {
         /// The index of its entry, which is the same on all nodes.
         index: LogIndex,
@@ -37,9 +40,11 @@ pub enum Next<T> {
         /// The ticket, if this node proposed the command and has not returned the ticket yet.
         ticket: Option<T>,
     },
-    /// Replace the state with this one. It comes when a member starts, joins, or catches up by a snapshot.
+    /// Replace the state with this one. It comes when a member starts, joins, or catches up by a
+    /// snapshot.
     Load(Data),
-    /// Capture the state before you apply or load anything else. Pass it to [`snapshot`](crate::Node::snapshot), now or later.
+    /// Capture the state before you apply or load anything else. Pass it to
+    /// [`snapshot`](crate::Node::snapshot), now or later.
     Snapshot(SnapshotPoint),
     /// Answer this read from the current state, or report that this membership change is committed.
     Ready(T),
@@ -47,7 +52,8 @@ pub enum Next<T> {
     Failed(T, Failure),
     /// An event to log or count.
     Report(NodeReport),
-    /// Wait for input for at most this long. Pass any input to the node, and call [`next`](crate::Node::next) again.
+    /// Wait for input for at most this long. Pass any input to the node, and call
+    /// [`next`](crate::Node::next) again.
     Wait(Duration),
 }
 
@@ -56,16 +62,18 @@ pub enum Next<T> {
 pub enum Failure {
     /// This node is not the leader. Retry on the leader, if one is known, or else later.
     NotLeader(Option<NodeId>),
-    /// The node has too many requests, is waiting for its disk, is transferring leadership, or could not confirm a read in time. Retry
-    /// later.
+    /// The node has too many requests, is waiting for its disk, is transferring leadership, or
+    /// could not confirm a read in time. Retry later.
     Unavailable,
-    /// The command is longer than [`Limits::packet_bytes`], or the address is longer than [`MAX_ADDRESS`].
+    /// The command is longer than [`Limits::packet_bytes`], or the address is longer than
+    /// [`MAX_ADDRESS`].
     TooLarge,
     /// The membership change was refused.
     Refused(ChangeRefusal),
     /// Another entry was committed in its place, so it is safe to retry.
     Lost,
-    /// The request may have been committed, or may be committed later. If you retry it, it can take effect twice.
+    /// The request may have been committed, or may be committed later. If you retry it, it can take
+    /// effect twice.
     Unknown,
 }
 
@@ -100,7 +108,8 @@ impl core::error::Error for Failure {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum NodeReport {
-    /// The leadership or the [lease](crate::Node::lease) has changed. A leader reports this with every round of heartbeats.
+    /// The leadership or the [lease](crate::Node::lease) has changed. A leader reports this with
+    /// every round of heartbeats.
     Leadership(Leadership),
     /// A report of the algorithm, such as a new role or a message that it has dropped.
     Raft(Report),
@@ -111,11 +120,13 @@ pub enum NodeReport {
         /// The reason.
         reason: PacketRefusal,
     },
-    /// A state that was passed to [`snapshot`](crate::Node::snapshot) is obsolete. The node has received a newer one since it asked, or has
-    /// been restarted, or the [`SnapshotPoint`] was used before.
+    /// A state that was passed to [`snapshot`](crate::Node::snapshot) is obsolete. The node has
+    /// received a newer one since it asked, or has been restarted, or the [`SnapshotPoint`] was
+    /// used before.
     SnapshotDiscarded,
-    /// [`Node::members`](crate::Node::members) or an address has changed. This comes in the order of the log, among the commands: for each
-    /// committed change, and for the snapshot with which the node starts or catches up. So a restart repeats the changes since that snapshot.
+    /// [`Node::members`](crate::Node::members) or an address has changed. This comes in the order
+    /// of the log, among the commands: for each committed change, and for the snapshot with which
+    /// the node starts or catches up. So a restart repeats the changes since that snapshot.
     Membership {
         /// The entry of the change, or the last entry of the snapshot.
         index: LogIndex,
@@ -134,24 +145,28 @@ in_words! {
     }
 }
 
-/// The limits of a [`Node`](crate::Node). The members need not agree on them, but a command that one has accepted travels whole.
+/// The limits of a [`Node`](crate::Node). The members need not agree on them, but a command that
+/// one has accepted travels whole.
 ///
-/// Two further limits follow from these. A follower has at most three packets' worth of entries or chunks in flight, or an eighth of
-/// `snapshot_bytes` if that is more. A leader refuses commands while those that it has not applied take `snapshot_bytes`, or three packets
-/// if that is more.
+/// Two further limits follow from these. A follower has at most three packets' worth of entries or
+/// chunks in flight, or an eighth of `snapshot_bytes` if that is more. A leader refuses commands
+/// while those that it has not applied take `snapshot_bytes`, or three packets if that is more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limits {
-    /// The most bytes of commands or of a state in one packet, and so the length of the longest command. The encoding adds at most 400
-    /// bytes, and another 300 per member to the first packet of a snapshot. At most 1 GiB. Default: 1 MiB.
+    /// The most bytes of commands or of a state in one packet, and so the length of the longest
+    /// command. The encoding adds at most 400 bytes, and another 300 per member to the first packet
+    /// of a snapshot. At most 1 GiB. Default: 1 MiB.
     pub packet_bytes: usize,
-    /// A snapshot replaces the stored entries once they take this much memory, or as much as the previous state if that was larger. About
-    /// twice that amount stays in memory for followers that lag, and up to ten times while one receives a snapshot, unless you call
+    /// A snapshot replaces the stored entries once they take this much memory, or as much as the
+    /// previous state if that was larger. About twice that amount stays in memory for followers
+    /// that lag, and up to ten times while one receives a snapshot, unless you call
     /// [`trim_log`](crate::Node::trim_log). Default: 16 MiB.
     pub snapshot_bytes: usize,
-    /// How long a request may wait for a leader, a majority or a new member before it fails. Default: 10 s.
+    /// How long a request may wait for a leader, a majority or a new member before it fails.
+    /// Default: 10 s.
     pub request_timeout: Duration,
-    /// Whether a leader with a valid [`Lease`](crate::Lease) confirms reads alone. This saves a round trip, but a wrong clock can then cause
-    /// a stale read. Default: `false`.
+    /// Whether a leader with a valid [`Lease`](crate::Lease) confirms reads alone. This saves a
+    /// round trip, but a wrong clock can then cause a stale read. Default: `false`.
     pub lease_reads: bool,
 }
 
@@ -172,7 +187,8 @@ impl Limits {
     /// A longer timeout could overflow the clock.
     const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3_600);
 
-    /// With fewer packets in flight, a link would idle while each one is synced. More would overflow a short send queue.
+    /// With fewer packets in flight, a link would idle while each one is synced. More would
+    /// overflow a short send queue.
     const PACKETS_IN_FLIGHT: usize = 3;
     /// Small packets need a longer window to fill a link with a long round trip.
     const SNAPSHOT_BYTES_PER_WINDOW: usize = 8;

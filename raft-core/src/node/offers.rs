@@ -1,4 +1,5 @@
-//! Sends the chunks of a snapshot to the followers that ask for them. The leader keeps the snapshot only while somebody is asking.
+//! Sends the chunks of a snapshot to the followers that ask for them. The leader keeps the snapshot
+//! only while somebody is asking.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -9,12 +10,14 @@ use super::{Node, PacketRefusal, Time};
 use crate::membership::Membership;
 use crate::types::{LogIndex, NodeId};
 
-/// A leader frees its snapshot when nobody has asked for it for this many election timeouts, which is four times a follower's longest wait.
+/// A leader frees its snapshot when nobody has asked for it for this many election timeouts, which
+/// is four times a follower's longest wait.
 const OFFER_TIMEOUTS: u32 = 4 << super::download::MAX_DOUBLINGS;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Offer {
-    /// Two snapshots of the same state may have different bytes, so the position does not identify them.
+    /// Two snapshots of the same state may have different bytes, so the position does not identify
+    /// them.
     nonce: Nonce,
     snapshot: Snapshot,
 }
@@ -52,7 +55,8 @@ impl<I> Offers<I> {
         !self.waiting.is_empty()
     }
 
-    /// The last entry of the oldest snapshot that a follower may be receiving. It needs the later entries next.
+    /// The last entry of the oldest snapshot that a follower may be receiving. It needs the later
+    /// entries next.
     #[inline]
     pub(super) fn oldest(&self) -> Option<LogIndex> {
         Some(self.interest.as_ref()?.index)
@@ -74,7 +78,8 @@ impl<T, I: Time> Node<T, I> {
         }
     }
 
-    /// A state that fits into one packet may name a file, which the driver deletes once it has stored a newer one.
+    /// A state that fits into one packet may name a file, which the driver deletes once it has
+    /// stored a newer one.
     pub(super) fn withdraw_older_offer(&mut self, stored: LogIndex) {
         let may_be_deleted = |snapshot: &Snapshot| {
             snapshot.header.position.index < stored

@@ -1,8 +1,9 @@
 //! Splits entries into packets, and limits the bytes that are in flight to each follower.
 //!
-//! The core counts only entries, so it may release a backlog of any size at once. A transport drops what its queue cannot hold, and
-//! everything after that gap would be sent again. So the messages that exceed the limit wait here until the follower has acknowledged
-//! earlier ones. That is safe, because the network could delay them too.
+//! The core counts only entries, so it may release a backlog of any size at once. A transport drops
+//! what its queue cannot hold, and everything after that gap would be sent again. So the messages
+//! that exceed the limit wait here until the follower has acknowledged earlier ones. That is safe,
+//! because the network could delay them too.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +17,8 @@ use crate::types::{LogIndex, LogPosition, NodeId};
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Outbox {
-    /// The consecutive messages that wait for each follower. No queue is empty, and the core's window limits their entries.
+    /// The consecutive messages that wait for each follower. No queue is empty, and the core's
+    /// window limits their entries.
     held: BTreeMap<NodeId, VecDeque<AppendEntries>>,
     /// Whether one of them may have become ready.
     pub(super) is_due: bool,
@@ -32,7 +34,8 @@ impl Outbox {
         self.held.entry(to).or_default().push_front(request);
     }
 
-    /// Queues a message behind those that are held for its follower. Returns what is to be sent now instead.
+    /// Queues a message behind those that are held for its follower. Returns what is to be sent now
+    /// instead.
     #[inline(never)]
     fn pass(&mut self, to: NodeId, mut request: AppendEntries) -> Option<AppendEntries> {
         let Some(queue) = self.held.get_mut(&to) else {
@@ -46,7 +49,8 @@ impl Outbox {
             return Some(request);
         }
         if request.entries.count == 0 {
-            // A probe must not wait, because only its response reveals that the packets in flight are lost.
+            // A probe must not wait, because only its response reveals that the packets in flight
+            // are lost.
             request.prev_log = first;
             return Some(request);
         }
@@ -104,7 +108,8 @@ impl<T, I: Time> Node<T, I> {
         Some(self.packet_to(to, body))
     }
 
-    /// What a member has acknowledged, if this node leads and sends it entries without waiting for each response.
+    /// What a member has acknowledged, if this node leads and sends it entries without waiting for
+    /// each response.
     #[inline]
     fn streams_from(&self, id: NodeId) -> Option<LogIndex> {
         let progress = self.progress(id)?;
@@ -122,7 +127,8 @@ impl<T, I: Time> Node<T, I> {
         in_flight.saturating_add(self.limits.packet_bytes) <= self.limits.in_flight_bytes()
     }
 
-    /// Fills one packet. Unless the leader streams, the response to that packet makes it send the rest.
+    /// Fills one packet. Unless the leader streams, the response to that packet makes it send the
+    /// rest.
     #[inline]
     fn pack_entries(
         &mut self,

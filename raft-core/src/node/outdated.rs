@@ -1,8 +1,10 @@
-//! Quiets a removed node that no leader can tell of its removal, because it does not know the leader or has a higher term.
+//! Quiets a removed node that no leader can tell of its removal, because it does not know the
+//! leader or has a higher term.
 //!
-//! Such a node would ask for pre-votes many times a second, forever. So a member that it asks names a committed entry that it lacks. No node
-//! can win an election without every committed entry, so its silence cannot keep the cluster from electing a leader. Mere refusals would
-//! prove nothing: the node may be the only one that can win later.
+//! Such a node would ask for pre-votes many times a second, forever. So a member that it asks names
+//! a committed entry that it lacks. No node can win an election without every committed entry, so
+//! its silence cannot keep the cluster from electing a leader. Mere refusals would prove nothing:
+//! the node may be the only one that can win later.
 
 use super::packet::Body;
 use super::{Node, Time};
@@ -10,7 +12,8 @@ use crate::message::RequestPreVote;
 use crate::role::RoleKind;
 use crate::types::{LogPosition, NodeId};
 
-/// The node keeps asking for this many election timeouts, so that a leader that it can reach still tells it of its removal.
+/// The node keeps asking for this many election timeouts, so that a leader that it can reach still
+/// tells it of its removal.
 const PATIENT_ATTEMPTS: u32 = 4;
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]

@@ -1,11 +1,12 @@
 //! Linearizable reads on any member, without a clock (thesis section 6.4).
 //!
-//! The leader asks the voters for their terms. If a majority has no higher term, no later leader existed when the read arrived, so the
-//! entries that this leader has applied include every completed write. A follower asks the leader to do that, and then waits until it has
-//! applied the same entries.
+//! The leader asks the voters for their terms. If a majority has no higher term, no later leader
+//! existed when the read arrived, so the entries that this leader has applied include every
+//! completed write. A follower asks the leader to do that, and then waits until it has applied the
+//! same entries.
 //!
-//! Requests are counted, and a response confirms all reads that arrived before its request was first sent. They do not start a round of
-//! heartbeats, because `Raft` measures stalls in rounds.
+//! Requests are counted, and a response confirms all reads that arrived before its request was
+//! first sent. They do not start a round of heartbeats, because `Raft` measures stalls in rounds.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -54,7 +55,8 @@ pub(super) struct Reads<T, I> {
     repeat: Option<I>,
     /// The leader at that time. Its successor gets the request at once.
     asked: Option<NodeId>,
-    /// The latest request that each voter has answered with a term no higher than this node's. That stays true as the term grows.
+    /// The latest request that each voter has answered with a term no higher than this node's. That
+    /// stays true as the term grows.
     answered: BTreeMap<NodeId, u64>,
 }
 
@@ -95,10 +97,11 @@ impl<T, I> Reads<T, I> {
 }
 
 impl<T, I: Time> Node<T, I> {
-    /// Starts a linearizable read on any member. The ticket comes back in [`Ready`](Next::Ready) or [`Failed`](Next::Failed).
+    /// Starts a linearizable read on any member. The ticket comes back in [`Ready`](Next::Ready) or
+    /// [`Failed`](Next::Failed).
     ///
-    /// The read writes nothing. It takes one round trip on the leader, and a follower adds another to reach the leader. At most 65,536
-    /// reads can wait.
+    /// The read writes nothing. It takes one round trip on the leader, and a follower adds another
+    /// to reach the leader. At most 65,536 reads can wait.
     #[doc(alias = "ReadIndex")]
     pub fn read(&mut self, ticket: T) {
         if self.reads.is_full() {
@@ -265,7 +268,8 @@ impl<T, I: Time> Node<T, I> {
     fn confirmed_count(&self, now: I) -> Option<u64> {
         let members = self.state().membership();
         let term = self.state().current_term();
-        // Until an entry of its own term is committed, a leader does not know how much is committed.
+        // Until an entry of its own term is committed, a leader does not know how much is
+        // committed.
         if !self.is_leader() || self.applied.term != term {
             return None;
         }

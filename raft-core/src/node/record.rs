@@ -1,5 +1,5 @@
-//! What a node stores, and the checks that reject an incomplete sequence of records. The order of the variants and fields is part of the
-//! encoding.
+//! What a node stores, and the checks that reject an incomplete sequence of records. The order of
+//! the variants and fields is part of the encoding.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -17,7 +17,8 @@ use crate::types::{HardState, LogIndex, LogPosition, NodeId};
 /// Higher record numbers are rejected, so that counting on from them cannot overflow.
 const MAX_NUMBER: u64 = u64::MAX / 2;
 
-/// A unit of a [`Node`](crate::Node)'s storage: a vote, some entries, or a snapshot together with the vote and the remaining entries.
+/// A unit of a [`Node`](crate::Node)'s storage: a vote, some entries, or a snapshot together with
+/// the vote and the remaining entries.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Record(pub(super) Numbered, pub(super) Identity);
 
@@ -50,9 +51,11 @@ pub(super) struct Checkpoint {
 }
 
 impl Record {
-    /// The record with which an initial member starts for the first time. All initial members must be given the same voters, each with its
-    /// address, and the same bytes as the initial state. Nodes that differ in these belong to different clusters, and drop each other's
-    /// packets. So do the nodes of a cluster and those of an earlier one with equal arguments, once each has committed its first entry.
+    /// The record with which an initial member starts for the first time. All initial members must
+    /// be given the same voters, each with its address, and the same bytes as the initial state.
+    /// Nodes that differ in these belong to different clusters, and drop each other's packets. So
+    /// do the nodes of a cluster and those of an earlier one with equal arguments, once each has
+    /// committed its first entry.
     ///
     /// # Errors
     ///
@@ -89,8 +92,8 @@ impl Record {
         ))
     }
 
-    /// The record with which a new node starts for the first time. The node then waits for the leader to
-    /// [add](crate::Node::add_voter) it.
+    /// The record with which a new node starts for the first time. The node then waits for the
+    /// leader to [add](crate::Node::add_voter) it.
     pub fn joining(id: NodeId) -> Record {
         Record::first(
             id,
@@ -118,13 +121,15 @@ impl Record {
         self.0.number
     }
 
-    /// The number of the last record that was durable when this one was created. A crash can tear only later records. So if this record
-    /// follows a damaged one with this number or a lower one, the disk has lost data.
+    /// The number of the last record that was durable when this one was created. A crash can tear
+    /// only later records. So if this record follows a damaged one with this number or a lower one,
+    /// the disk has lost data.
     pub fn last_durable(&self) -> u64 {
         self.0.last_durable
     }
 
-    /// The state, if the record holds a snapshot. If that state only names a file, the file must be durable before you store the record.
+    /// The state, if the record holds a snapshot. If that state only names a file, the file must be
+    /// durable before you store the record.
     pub fn state(&self) -> Option<&[u8]> {
         let Content::Checkpoint(checkpoint) = &self.0.content else {
             return None;
@@ -158,7 +163,8 @@ pub(super) fn addresses_of(
         .collect()
 }
 
-/// FNV-1a. It must not change, because the initial members of one cluster may run different releases from 0.3.0 on.
+/// FNV-1a. It must not change, because the initial members of one cluster may run different
+/// releases from 0.3.0 on.
 fn cluster_id(addresses: &[(NodeId, Data)], state: &[u8]) -> ClusterId {
     const OFFSET_BASIS: u32 = 0x811C_9DC5;
     const PRIME: u32 = 0x0100_0193;
@@ -184,7 +190,8 @@ pub(super) struct Replayed {
     pub(super) log: Log,
 }
 
-/// Replays the records of a node. A checkpoint supersedes all records before it, so a gap among those is harmless.
+/// Replays the records of a node. A checkpoint supersedes all records before it, so a gap among
+/// those is harmless.
 pub(super) fn replay(
     id: NodeId,
     records: impl IntoIterator<Item = Record>,

@@ -1,5 +1,5 @@
-//! Proposals, and the tickets of all requests that are in the log. Each ticket comes back exactly once, and is called lost only when a
-//! committed entry rules it out.
+//! Proposals, and the tickets of all requests that are in the log. Each ticket comes back exactly
+//! once, and is called lost only when a committed entry rules it out.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -84,8 +84,9 @@ impl<T, I> Requests<T, I> {
         }
     }
 
-    /// Returns the ticket of a committed entry, and fails the tickets that it rules out: those at its index or before, and those of earlier
-    /// terms. A truncation rules out nothing, because another node may still commit the deleted entries (Figure 8).
+    /// Returns the ticket of a committed entry, and fails the tickets that it rules out: those at
+    /// its index or before, and those of earlier terms. A truncation rules out nothing, because
+    /// another node may still commit the deleted entries (Figure 8).
     #[inline]
     pub(super) fn settle(&mut self, entry: LogPosition, out: &mut VecDeque<Next<T>>) -> Option<T> {
         while let Some(request) = self.appended.pop_front_if(|request| {
@@ -99,7 +100,8 @@ impl<T, I> Requests<T, I> {
         None
     }
 
-    /// Fails the tickets that an installed snapshot has passed, because it does not show which entries it covers.
+    /// Fails the tickets that an installed snapshot has passed, because it does not show which
+    /// entries it covers.
     pub(super) fn skip(&mut self, through: LogIndex, out: &mut VecDeque<Next<T>>) {
         for request in take(&mut self.appended) {
             if request.position.index <= through {
@@ -112,11 +114,13 @@ impl<T, I> Requests<T, I> {
 }
 
 impl<T, I: Time> Node<T, I> {
-    /// Proposes a command on the leader. The ticket comes back in [`Apply`](Next::Apply) or [`Failed`](Next::Failed).
+    /// Proposes a command on the leader. The ticket comes back in [`Apply`](Next::Apply) or
+    /// [`Failed`](Next::Failed).
     ///
-    /// Commands that are proposed together share one record and one packet per follower. A leader refuses commands while its disk hangs,
-    /// and while those that it has not applied reach [`Options::uncommitted`](crate::Options::uncommitted) or their
-    /// [limit in bytes](super::Limits).
+    /// Commands that are proposed together share one record and one packet per follower. A leader
+    /// refuses commands while its disk hangs, and while those that it has not applied reach
+    /// [`Options::uncommitted`](crate::Options::uncommitted) or their [limit in
+    /// bytes](super::Limits).
     #[inline]
     pub fn propose(&mut self, command: &[u8], ticket: T) {
         if command.len() > self.limits.packet_bytes {
@@ -217,7 +221,8 @@ impl<T, I: Time> Node<T, I> {
         Ok(position)
     }
 
-    /// The core's own limit is not enough. It counts no bytes, and it regards the entries of a single voter as committed before their sync.
+    /// The core's own limit is not enough. It counts no bytes, and it regards the entries of a
+    /// single voter as committed before their sync.
     #[inline]
     fn has_full_backlog(&self) -> bool {
         let last = self.state().last_log().index;
@@ -229,7 +234,8 @@ impl<T, I: Time> Node<T, I> {
         entries >= u64::from(self.config().uncommitted) || bytes >= self.limits.backlog_bytes()
     }
 
-    /// A leader that has stepped down is still the leader of its term, but a client must not be sent back to it.
+    /// A leader that has stepped down is still the leader of its term, but a client must not be
+    /// sent back to it.
     pub(super) fn not_leader(&self) -> Failure {
         let leader = self.state().leader();
         Failure::NotLeader(leader.filter(|leader| *leader != self.config().id()))

@@ -1,8 +1,9 @@
-//! Keeps a cluster working while its syncs take longer than an election timeout. These rules only lengthen waits, so safety does not
-//! depend on them.
+//! Keeps a cluster working while its syncs take longer than an election timeout. These rules only
+//! lengthen waits, so safety does not depend on them.
 //!
-//! A slow disk looks like a hung one, and a leader whose disk hangs must be replaced soon. So a node allows for slow syncs only after it has
-//! seen one end, or after it has had to step down because its followers acknowledged nothing.
+//! A slow disk looks like a hung one, and a leader whose disk hangs must be replaced soon. So a
+//! node allows for slow syncs only after it has seen one end, or after it has had to step down
+//! because its followers acknowledged nothing.
 
 use core::time::Duration;
 
@@ -12,7 +13,8 @@ use crate::event::Timer;
 use crate::message::RequestVoteResponse;
 use crate::role::RoleKind;
 
-/// The longest wait for a slow disk, in election timeouts: a sync of four, behind another that has just begun.
+/// The longest wait for a slow disk, in election timeouts: a sync of four, behind another that has
+/// just begun.
 const SLOW_TIMEOUTS: u32 = 8;
 
 /// The engine's own limit for a sync, in election timeouts.
@@ -45,8 +47,9 @@ impl<I> SlowSyncs<I> {
     }
 }
 
-/// A voter syncs its vote before it responds. So a candidate that nobody has refused keeps waiting, instead of discarding those votes with
-/// a new election. That delays no other node, because a candidate grants pre-votes.
+/// A voter syncs its vote before it responds. So a candidate that nobody has refused keeps waiting,
+/// instead of discarding those votes with a new election. That delays no other node, because a
+/// candidate grants pre-votes.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Candidacy<I> {
     /// When this node last began to store its term and vote.
@@ -112,7 +115,8 @@ impl<T, I: Time> Node<T, I> {
             return;
         };
         let longest = self.config().election_timeout() * SLOW_TIMEOUTS;
-        // While a slow candidate syncs its own vote, a rival often joins in. Its refusal does not mean that the election is lost.
+        // While a slow candidate syncs its own vote, a rival often joins in. Its refusal does not
+        // mean that the election is lost.
         let own_syncs = self.candidacy.since_vote(now()).saturating_mul(2);
         self.candidacy.after_refusal = Some((number, usual + own_syncs.min(longest)));
         self.engine

@@ -9,7 +9,8 @@ use super::record::{Checkpoint, Content, Numbered};
 use super::{Next, Node, NodeReport, Record, Time};
 use crate::types::LogIndex;
 
-/// The place of a snapshot in the log. Pass it to [`Node::snapshot`]: the node asks for no further snapshot until then.
+/// The place of a snapshot in the log. Pass it to [`Node::snapshot`]: the node asks for no further
+/// snapshot until then.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[must_use = "pass it to `Node::snapshot`"]
 pub struct SnapshotPoint {
@@ -22,14 +23,16 @@ pub struct SnapshotPoint {
 }
 
 impl SnapshotPoint {
-    /// The last entry that the state includes. If a state only names a file, put this index into the name. Once a record with a
-    /// [state](crate::Record::state) is durable, the node needs no file with a lower index.
+    /// The last entry that the state includes. If a state only names a file, put this index into
+    /// the name. Once a record with a [state](crate::Record::state) is durable, the node needs no
+    /// file with a lower index.
     pub fn index(&self) -> LogIndex {
         self.header.position.index
     }
 
-    /// States the size of the file, if the state only names one that you write for each snapshot. The node then takes snapshots as rarely,
-    /// and keeps as many entries during a transfer, as for a state of that size.
+    /// States the size of the file, if the state only names one that you write for each snapshot.
+    /// The node then takes snapshots as rarely, and keeps as many entries during a transfer, as for
+    /// a state of that size.
     pub fn with_file_bytes(self, bytes: u64) -> Self {
         SnapshotPoint {
             file_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
@@ -42,7 +45,8 @@ impl SnapshotPoint {
 pub(super) struct Snapshots {
     /// The stored snapshot. `None` until the node has joined its cluster.
     stored: Option<Header>,
-    /// The memory of the entries that were applied since that snapshot, and the amount at which another one is due.
+    /// The memory of the entries that were applied since that snapshot, and the amount at which
+    /// another one is due.
     pub(super) grown: usize,
     pub(super) threshold: usize,
     /// Whether the driver has called `compact` since the last capture.
@@ -52,7 +56,8 @@ pub(super) struct Snapshots {
 }
 
 impl<T, I: Time> Node<T, I> {
-    /// Takes the state that was captured at a [`Next::Snapshot`]. Any bytes will do that [`Next::Load`] can turn back into the state.
+    /// Takes the state that was captured at a [`Next::Snapshot`]. Any bytes will do that
+    /// [`Next::Load`] can turn back into the state.
     pub fn snapshot(&mut self, point: SnapshotPoint, state: Vec<u8>) {
         // A point can be cloned, and the entries after it are kept only until its first use.
         let is_own =
@@ -74,7 +79,8 @@ impl<T, I: Time> Node<T, I> {
             state: Data::new(state),
         };
         self.offer(&snapshot);
-        // A snapshot for a follower must not compact the log. Otherwise that follower's own requests could keep it behind.
+        // A snapshot for a follower must not compact the log. Otherwise that follower's own
+        // requests could keep it behind.
         if let Some(replaced) = point.compacts {
             self.snapshots.grown = self.snapshots.grown.saturating_sub(replaced);
             self.rewrite(Some(snapshot), point.file_bytes);
@@ -84,7 +90,8 @@ impl<T, I: Time> Node<T, I> {
         }
     }
 
-    /// Takes a snapshot and shortens the stored log now, without waiting for [`Limits::snapshot_bytes`](crate::Limits::snapshot_bytes).
+    /// Takes a snapshot and shortens the stored log now, without waiting for
+    /// [`Limits::snapshot_bytes`](crate::Limits::snapshot_bytes).
     pub fn compact(&mut self) {
         self.snapshots.is_requested = true;
     }
@@ -102,7 +109,8 @@ impl<T, I: Time> Node<T, I> {
     #[cold]
     fn capture(&mut self, compacts: bool) {
         let position = self.applied;
-        // There are no members while the node has not joined, or while a received snapshot waits to be installed.
+        // There are no members while the node has not joined, or while a received snapshot waits to
+        // be installed.
         let Some((cluster, members)) = self
             .cluster
             .zip(self.state().members_at(position.index).cloned())
@@ -128,7 +136,8 @@ impl<T, I: Time> Node<T, I> {
         }));
     }
 
-    /// Replaces the state, the log and the records. The state comes first, so that a driver that cannot load it keeps its records.
+    /// Replaces the state, the log and the records. The state comes first, so that a driver that
+    /// cannot load it keeps its records.
     #[cold]
     pub(super) fn load(&mut self, snapshot: Option<Snapshot>, log: Log) {
         let replaced = core::mem::replace(&mut self.log, log);
@@ -154,15 +163,16 @@ impl<T, I: Time> Node<T, I> {
         self.out.extend(report);
     }
 
-    /// Says that the storage cannot tear a record, as a transactional database cannot. The node then begins with a small
-    /// [`Write`](Next::Write) instead of a [`Rewrite`](Next::Rewrite), unless this is its first start. Call it right after
-    /// [`restore`](Node::restore).
+    /// Says that the storage cannot tear a record, as a transactional database cannot. The node
+    /// then begins with a small [`Write`](Next::Write) instead of a [`Rewrite`](Next::Rewrite),
+    /// unless this is its first start. Call it right after [`restore`](Node::restore).
     ///
     /// The [`Sync`](Next::Sync) that follows must also cover the records from before the restart.
-    /// On Linux, drop their page cache before you read them, because it can hold bytes that a failed
-    /// sync has not written.
+    /// On Linux, drop their page cache before you read them, because it can hold bytes that a
+    /// failed sync has not written.
     pub fn keep_records(&mut self) {
-        // The number of the new record identifies this start in the nonces of reads, so it must still be stored.
+        // The number of the new record identifies this start in the nonces of reads, so it must
+        // still be stored.
         for next in &mut self.out {
             if let Next::Rewrite(Record(numbered, identity)) = next
                 && numbered.number == self.syncs.start
@@ -193,7 +203,8 @@ impl<T, I: Time> Node<T, I> {
             self.withdraw_older_offer(header.position.index);
         }
         self.snapshots.stored = header;
-        // A large state is written less often, so that snapshots at most double the writes to the disk.
+        // A large state is written less often, so that snapshots at most double the writes to the
+        // disk.
         self.snapshots.threshold = self
             .limits
             .snapshot_bytes

@@ -1,5 +1,5 @@
-//! Numbers the records, and tracks which of them are durable. At most one sync runs at a time, and it covers the records that the driver
-//! had received when it began.
+//! Numbers the records, and tracks which of them are durable. At most one sync runs at a time, and
+//! it covers the records that the driver had received when it began.
 
 use super::packet::Nonce;
 use super::record::{Content, Numbered};
@@ -9,7 +9,8 @@ use crate::types::NodeId;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Syncs {
     node: NodeId,
-    /// The first record since the node started. Once it is durable, no other start can have the same number.
+    /// The first record since the node started. Once it is durable, no other start can have the
+    /// same number.
     pub(super) start: u64,
     written: u64,
     durable: u64,
@@ -24,7 +25,8 @@ pub(super) struct Syncs {
 }
 
 impl Syncs {
-    /// The stored records count as not durable, because after a process crash they may exist only in the page cache.
+    /// The stored records count as not durable, because after a process crash they may exist only
+    /// in the page cache.
     pub(super) fn new(node: NodeId, last_stored: u64) -> Self {
         Syncs {
             node,
@@ -54,7 +56,8 @@ impl Syncs {
         self.wanted = self.written;
     }
 
-    /// Requests a sync of all records so far, and holds back the engine's later actions until it has completed.
+    /// Requests a sync of all records so far, and holds back the engine's later actions until it
+    /// has completed.
     pub(super) fn request_barrier(&mut self) {
         self.request();
         self.barrier = self.written;
@@ -104,7 +107,8 @@ impl Syncs {
         }
     }
 
-    /// Whether the node was restored from its first record alone, which the driver need not have stored.
+    /// Whether the node was restored from its first record alone, which the driver need not have
+    /// stored.
     pub(super) fn is_first_start(&self) -> bool {
         self.start == 1
     }

@@ -24,9 +24,10 @@ pub struct OldStorage<C> {
     pub log: Option<OldLog<C>>,
     /// The writes since that log was stored, in order.
     pub writes: Vec<(Append, Vec<Option<C>>)>,
-    /// The newest snapshot: its last entry, the members as of that entry, and the state as the bytes that [`Load`](crate::Next::Load) will
-    /// return. An initial member without a snapshot gives the default position, the initial members and the initial state. Only a node
-    /// that has not joined its cluster yet has `None`.
+    /// The newest snapshot: its last entry, the members as of that entry, and the state as the
+    /// bytes that [`Load`](crate::Next::Load) will return. An initial member without a snapshot
+    /// gives the default position, the initial members and the initial state. Only a node that has
+    /// not joined its cluster yet has `None`.
     pub snapshot: Option<(LogPosition, Membership, Vec<u8>)>,
 }
 
@@ -48,8 +49,9 @@ struct Entry<C> {
 }
 
 impl<C> OldStorage<C> {
-    /// The record from which the node starts for the first time after the upgrade. `addresses` lists every node that is a member in the
-    /// snapshot or is added after it. `encode` turns a command into the bytes that [`Apply`](crate::Next::Apply) will return.
+    /// The record from which the node starts for the first time after the upgrade. `addresses`
+    /// lists every node that is a member in the snapshot or is added after it. `encode` turns a
+    /// command into the bytes that [`Apply`](crate::Next::Apply) will return.
     ///
     /// # Errors
     ///
@@ -134,7 +136,8 @@ impl<C> OldStorage<C> {
     }
 }
 
-/// Replays the log and the writes, and keeps the entries after the snapshot. Gaps before it do not matter: installing a snapshot left one.
+/// Replays the log and the writes, and keeps the entries after the snapshot. Gaps before it do not
+/// matter: installing a snapshot left one.
 fn entries_after<C>(
     snapshot: LogPosition,
     log: Option<OldLog<C>>,

@@ -1,7 +1,8 @@
 //! Assembles a state from its chunks, and decides which ones to request next.
 //!
-//! Each request brings one chunk, and several are outstanding, so that a long round trip does not limit the rate. Their number starts at
-//! one and grows with each chunk, so a slow link is not flooded. Chunks should arrive in order, so one that is overtaken counts as lost.
+//! Each request brings one chunk, and several are outstanding, so that a long round trip does not
+//! limit the rate. Their number starts at one and grows with each chunk, so a slow link is not
+//! flooded. Chunks should arrive in order, so one that is overtaken counts as lost.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -12,7 +13,8 @@ use super::data::Data;
 /// The most chunks that are outstanding, however small they are.
 const MAX_CHUNKS: usize = 2_048;
 
-/// A lost chunk undoes the growth of this many. So the window stays near what a queue can hold, and rare losses cost little speed.
+/// A lost chunk undoes the growth of this many. So the window stays near what a queue can hold, and
+/// rare losses cost little speed.
 const LOSS_PENALTY: usize = 16;
 
 #[derive(Clone, PartialEq, Eq, Hash)]

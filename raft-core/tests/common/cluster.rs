@@ -1,5 +1,6 @@
-//! A simulated cluster. Messages wait in one queue, and links can be cut. Timers expire on command or as time passes. The cluster asserts
-//! that no term has two leaders, that no node votes twice in a term, and that no two leases overlap.
+//! A simulated cluster. Messages wait in one queue, and links can be cut. Timers expire on command
+//! or as time passes. The cluster asserts that no term has two leaders, that no node votes twice in
+//! a term, and that no two leases overlap.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -99,7 +100,8 @@ impl Cluster {
         self.step_and_crash(id, event, usize::MAX)
     }
 
-    /// Steps a node and executes the first actions. If some are left, the node crashes and restarts.
+    /// Steps a node and executes the first actions. If some are left, the node crashes and
+    /// restarts.
     pub(crate) fn step_and_crash(&mut self, id: u64, event: Event, first: usize) -> Actions {
         let node = self.nodes.get_mut(&id).expect("a node of the cluster");
         let disk = node.disk;
@@ -215,7 +217,8 @@ impl Cluster {
         self.queue.extend(copies);
     }
 
-    /// Takes one message from the queue, and delivers it unless it is lost. Returns whether there was a message.
+    /// Takes one message from the queue, and delivers it unless it is lost. Returns whether there
+    /// was a message.
     pub(crate) fn deliver_one(&mut self) -> bool {
         let Some((from, to, message)) = self.queue.pop_front() else {
             return false;

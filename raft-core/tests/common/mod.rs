@@ -1,5 +1,5 @@
-//! Shared by the tests: a node that is easy to drive into a role, filters for its actions, short names for messages,
-//! and a simulated cluster.
+//! Shared by the tests: a node that is easy to drive into a role, filters for its actions, short
+//! names for messages, and a simulated cluster.
 #![allow(dead_code, unused_imports, reason = "each test uses a part of it")]
 
 use core::time::Duration;
@@ -76,7 +76,8 @@ pub(crate) fn disk(current_term: u64, voted_for: Option<u64>) -> HardState {
     }
 }
 
-/// A node in each role, in `term`: a follower in each part of its timeout, a pre-candidate, a candidate and a leader.
+/// A node in each role, in `term`: a follower in each part of its timeout, a pre-candidate, a
+/// candidate and a leader.
 pub(crate) fn in_each_role(n: u64, term: u64) -> [Node; 5] {
     let now = Node::at_term(1, n, term);
     let before = Node::at_term(1, n, term - 1);

@@ -1,5 +1,5 @@
-//! Arbitrary events. A run is a list of small numbers, which quickcheck shrinks well. Each number is interpreted with
-//! the state of the node, so that the node accepts most messages.
+//! Arbitrary events. A run is a list of small numbers, which quickcheck shrinks well. Each number
+//! is interpreted with the state of the node, so that the node accepts most messages.
 
 use core::time::Duration;
 
@@ -149,8 +149,8 @@ pub(crate) fn is_plain(node: &Node) -> bool {
     node.raft.config().protocol() == Protocol::Plain
 }
 
-/// Steps a new node through a run, and passes each step to `look`: the node before it, the event, the actions, and the
-/// node after it.
+/// Steps a new node through a run, and passes each step to `look`: the node before it, the event,
+/// the actions, and the node after it.
 pub(crate) fn run(
     setup: u8,
     choices: &[Choice],

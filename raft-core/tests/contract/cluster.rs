@@ -1,9 +1,11 @@
-//! Properties of a cluster. Messages arrive in any order, several times or never. Nodes crash between any two actions.
+//! Properties of a cluster. Messages arrive in any order, several times or never. Nodes crash
+//! between any two actions.
 
 use super::arbitrary::{Choice, check, options};
 use crate::common::*;
 
-/// A cluster whose clock does not advance. Its queue keeps all messages, and each may arrive at any time.
+/// A cluster whose clock does not advance. Its queue keeps all messages, and each may arrive at any
+/// time.
 fn cluster_without_time(setup: u8) -> Cluster {
     let n = u64::from(setup % 5) + 1;
     // All nodes must have the same protocol. Some clusters have a witness.
@@ -69,9 +71,9 @@ fn run(setup: u8, choices: impl IntoIterator<Item = (Choice, u8)>) -> Cluster {
     cluster
 }
 
-/// Whether correct nodes may send a message that its receiver drops as impossible. The vote request of a transfer
-/// target may reach another leader than the one that asked the target. A refusal has the term of its sender, and the
-/// receiver may have reached that term in another way.
+/// Whether correct nodes may send a message that its receiver drops as impossible. The vote request
+/// of a transfer target may reach another leader than the one that asked the target. A refusal has
+/// the term of its sender, and the receiver may have reached that term in another way.
 fn expected(event: &Event) -> bool {
     match event {
         Event::Receive { message, .. } => match message {
@@ -107,7 +109,8 @@ fn the_runs_elect_many_leaders() {
     assert!(leaders.iter().all(|elected| *elected >= 20), "{leaders:?}");
 }
 
-// This cluster has a clock. It fails the test if a node gains leadership while another node has a valid lease.
+// This cluster has a clock. It fails the test if a node gains leadership while another node has a
+// valid lease.
 #[test]
 fn leases_never_overlap_and_a_healed_cluster_has_a_leader() {
     fn property(n: u8, seed: u8, choices: Vec<Choice>) {

@@ -1,4 +1,5 @@
-//! `raft_core::engine::Engine` does the same as a driver loop made of `Raft`, `Deadlines` and `Lease`.
+//! `raft_core::engine::Engine` does the same as a driver loop made of `Raft`, `Deadlines` and
+//! `Lease`.
 
 use core::time::Duration;
 use std::cell::Cell;

@@ -1,5 +1,5 @@
-//! `State::check` finds broken states. The interface cannot create them, so the tests write them as text (feature
-//! `serde`).
+//! `State::check` finds broken states. The interface cannot create them, so the tests write them as
+//! text (feature `serde`).
 
 use raft_core::Options;
 use raft_core::state::{State, Violation};

@@ -1,4 +1,5 @@
-//! The contract of a node: properties that hold for arbitrary sequences of events, with any senders and numbers.
+//! The contract of a node: properties that hold for arbitrary sequences of events, with any senders
+//! and numbers.
 
 #[macro_use]
 mod arbitrary;

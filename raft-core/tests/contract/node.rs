@@ -182,7 +182,8 @@ fn each_role_sets_its_timers() {
     });
 }
 
-// Without it: a node without a timer never campaigns again. Only a node that cannot campaign may wait without a timer.
+// Without it: a node without a timer never campaigns again. Only a node that cannot campaign may
+// wait without a timer.
 #[test]
 fn the_election_timer_of_a_node_that_can_campaign_is_always_set() {
     check_steps!(|_: &Node, _, _: &[Action], after: &Node| {

@@ -57,7 +57,8 @@ fn ids_and_terms_are_written_as_numbers() {
     );
 }
 
-// Disks of users may hold this text. A later version must still read it: raft-driver-mio/docs/reference/compatibility.md.
+// Disks of users may hold this text. A later version must still read it:
+// raft-driver-mio/docs/reference/compatibility.md.
 #[test]
 fn the_text_of_the_hard_state_is_stable() {
     let state = HardState {

@@ -173,8 +173,8 @@ fn a_lease_ends_l_after_the_start_of_the_confirmed_round() {
     check(1_000, 150, property as fn(Vec<(u8, u8)>));
 }
 
-// A crashed node does not report that it lost its leadership. Without the rule: a driver that keeps the `Lease` of a
-// restarted node has a valid lease from before the crash.
+// A crashed node does not report that it lost its leadership. Without the rule: a driver that keeps
+// the `Lease` of a restarted node has a valid lease from before the crash.
 #[test]
 fn a_new_leadership_starts_without_a_lease() {
     let mut lease = Lease::new(Some(L));
@@ -221,7 +221,8 @@ fn a_lease_remembers_only_the_oldest_of_many_unconfirmed_rounds() {
     for (round, ends) in [
         (1, Some(ms(1) + L)),
         (255, Some(ms(255) + L)),
-        // This round's start time was discarded, so the lease is measured from an older round and is shorter.
+        // This round's start time was discarded, so the lease is measured from an older round and
+        // is shorter.
         (744, Some(ms(255) + L)),
         (1_000, Some(ms(1_000) + L)),
     ] {

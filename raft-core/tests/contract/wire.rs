@@ -71,8 +71,8 @@ fn one_of_each(number: u64, last_log: LogPosition, yes: bool, lease: Duration) -
     ]
 }
 
-// Postcard writes the kind, then the fields in order. Numbers have groups of seven bits, the lowest first. A lease is
-// in microseconds. A change of these bytes needs a new version of the protocol.
+// Postcard writes the kind, then the fields in order. Numbers have groups of seven bits, the lowest
+// first. A lease is in microseconds. A change of these bytes needs a new version of the protocol.
 #[test]
 fn the_bytes_of_version_1_are_stable() {
     let messages = one_of_each(200, log(5, 300), true, Duration::from_millis(400));

@@ -1,4 +1,5 @@
-//! A step accepts any event with any field values. The fuzz target `node` tests this more thoroughly.
+//! A step accepts any event with any field values. The fuzz target `node` tests this more
+//! thoroughly.
 
 use std::time::Duration;
 

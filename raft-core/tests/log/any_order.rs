@@ -1,5 +1,6 @@
-//! Random runs: any event at any time, lost, repeated and reordered messages, crashes within writes, snapshots and membership changes. At
-//! the end the network works again, and the cluster commits.
+//! Random runs: any event at any time, lost, repeated and reordered messages, crashes within
+//! writes, snapshots and membership changes. At the end the network works again, and the cluster
+//! commits.
 
 use raft_core::config::Protocol;
 use raft_core::log::Change;
@@ -138,7 +139,8 @@ impl Run {
             .iter()
             .any(|action| matches!(action, Action::Log(_)))
         {
-            // Otherwise two leaders could change the members by one each, and their majorities need not overlap.
+            // Otherwise two leaders could change the members by one each, and their majorities need
+            // not overlap.
             let term = self.replicas.raft(leader).state().current_term();
             let committed = self.replicas.committed.iter();
             assert!(

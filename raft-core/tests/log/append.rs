@@ -45,7 +45,8 @@ fn a_committed_entry_is_never_deleted() {
     assert_eq!(replicas.raft(2).state().last_log(), at(1, 2));
 }
 
-// Without it: a leader that has lost committed entries goes unnoticed by a node that has compacted them.
+// Without it: a leader that has lost committed entries goes unnoticed by a node that has compacted
+// them.
 #[test]
 fn a_conflict_with_a_compacted_entry_is_reported() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -57,7 +58,8 @@ fn a_conflict_with_a_compacted_entry_is_reported() {
     }
 }
 
-// No leader replaces its own entries. Without it, the node acknowledges entries that it has deleted.
+// No leader replaces its own entries. Without it, the node acknowledges entries that it has
+// deleted.
 #[test]
 fn an_acknowledged_entry_is_not_replaced_in_the_same_term() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -122,8 +124,8 @@ fn a_candidate_keeps_its_log() {
     assert_eq!(replicas.last(2), 4);
 }
 
-// The leader counts an acknowledgement towards its majority. Without it: that majority includes a voter that may vote for another node
-// before the lease expires.
+// The leader counts an acknowledgement towards its majority. Without it: that majority includes a
+// voter that may vote for another node before the lease expires.
 #[test]
 fn a_voter_that_does_not_honour_the_lease_acknowledges_nothing() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -133,7 +135,8 @@ fn a_voter_that_does_not_honour_the_lease_acknowledges_nothing() {
     assert_eq!((log_actions(&actions), result(&actions)), (vec![], None));
 }
 
-// Without it: after two membership changes, voters that have seen a round only in `AppendEntries` do not protect the lease.
+// Without it: after two membership changes, voters that have seen a round only in `AppendEntries`
+// do not protect the lease.
 #[test]
 fn entries_of_a_new_round_postpone_the_election() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -148,7 +151,8 @@ fn entries_of_a_new_round_postpone_the_election() {
     assert!(replicas.raft(2).state().in_part_one());
 }
 
-// Without it: a leader steps down whose entries are faster than its heartbeats by more than the time between two rounds.
+// Without it: a leader steps down whose entries are faster than its heartbeats by more than the
+// time between two rounds.
 #[test]
 fn a_heartbeat_is_acknowledged_after_entries_of_a_later_round() {
     let mut replicas = Replicas::new(3, Options::default());

@@ -1,4 +1,5 @@
-//! The order in which a driver executes actions while its disk is slow, and reads without an entry in the log.
+//! The order in which a driver executes actions while its disk is slow, and reads without an entry
+//! in the log.
 
 use core::time::Duration;
 
@@ -131,8 +132,8 @@ pub(super) fn commits(actions: &[Action]) -> bool {
     log_actions(actions).iter().any(is_commit)
 }
 
-// Without it: node 2 has the entry, the client is acknowledged, and leader 1 loses its unsynced copy in a power failure. Nodes 1 and 3 then
-// elect a leader that does not have the entry.
+// Without it: node 2 has the entry, the client is acknowledged, and leader 1 loses its unsynced
+// copy in a power failure. Nodes 1 and 3 then elect a leader that does not have the entry.
 #[test]
 fn a_leader_commits_only_what_it_has_stored() {
     let mut leader = Driver::leader(3);
@@ -145,7 +146,8 @@ fn a_leader_commits_only_what_it_has_stored() {
     assert!(commits(&leader.synced()));
 }
 
-// Without it: a duplicated message finds the entries in memory and is acknowledged, and then a power failure loses them.
+// Without it: a duplicated message finds the entries in memory and is acknowledged, and then a
+// power failure loses them.
 #[test]
 fn a_follower_acknowledges_only_what_it_has_stored() {
     let mut follower = Driver::new(3);
@@ -215,7 +217,8 @@ fn heartbeat(round: u64) -> Message {
     })
 }
 
-// Without it: each slow sync costs the leader its lease. But a node whose disk hangs must be replaced.
+// Without it: each slow sync costs the leader its lease. But a node whose disk hangs must be
+// replaced.
 #[test]
 fn heartbeats_pass_a_slow_disk_until_it_hangs() {
     let responses = |actions: &[Action]| {
@@ -244,7 +247,8 @@ fn a_leader_outlasts_a_slow_disk_but_not_one_that_hangs() {
     assert!(!leader.synced().is_empty(), "it goes on");
 }
 
-// Each sync takes 1.5 T. Without it: entries that come during a sync wait for 3 T, and nobody else is elected.
+// Each sync takes 1.5 T. Without it: entries that come during a sync wait for 3 T, and nobody else
+// is elected.
 #[test]
 fn entries_that_wait_for_two_syncs_count_from_the_first() {
     let mut leader = Driver::leader(3);
@@ -259,7 +263,8 @@ fn entries_that_wait_for_two_syncs_count_from_the_first() {
     assert!(!leader.node.is_stalled(leader.now));
 }
 
-// Without it: followers receive a round before the leader has read its clock for it, and the lease outlasts their promise not to vote.
+// Without it: followers receive a round before the leader has read its clock for it, and the lease
+// outlasts their promise not to vote.
 #[test]
 fn entries_leave_after_their_round_has_begun() {
     let mut leader = Driver::leader(3);
@@ -284,7 +289,8 @@ fn entries_leave_after_their_round_has_begun() {
     assert_eq!(begun, Round(4));
 }
 
-// A new leader does not know yet how much was committed. A single voter does not either, after a restart.
+// A new leader does not know yet how much was committed. A single voter does not either, after a
+// restart.
 #[test]
 fn a_read_waits_for_an_entry_of_the_leaders_term() {
     for voters in [1, 3] {
@@ -298,7 +304,8 @@ fn a_read_waits_for_an_entry_of_the_leaders_term() {
     }
 }
 
-// Without it: a response that was already in flight before another leader was elected confirms the read.
+// Without it: a response that was already in flight before another leader was elected confirms the
+// read.
 #[test]
 fn a_read_waits_for_a_round_that_began_after_it() {
     let mut leader = Driver::leader(3);
@@ -326,7 +333,8 @@ fn a_read_waits_until_everything_committed_is_applied() {
     assert_eq!(leader.node.read_index(&read), Ok(Some(LogIndex(2))));
 }
 
-// Node 1 learns of a later term, and is then elected again. Without it: its read misses what another leader committed in between.
+// Node 1 learns of a later term, and is then elected again. Without it: its read misses what
+// another leader committed in between.
 #[test]
 fn a_read_ends_with_the_term_of_its_leader() {
     let mut leader = Driver::leader(3);

@@ -124,7 +124,8 @@ impl Tracked {
         }
     }
 
-    /// The position of an action. A merged message has the position of its last part, and the other parts are marked as done.
+    /// The position of an action. A merged message has the position of its last part, and the other
+    /// parts are marked as done.
     fn place_of(&mut self, action: &Action) -> Option<usize> {
         let Some((to, merged)) = request_of(action) else {
             return self
@@ -400,7 +401,8 @@ fn entries_overtake_a_write_unless_they_carry_a_pending_commit_index() {
     assert_eq!(leader.committed, LogIndex(2));
 }
 
-/// A follower whose entries 1 and 2 are durable. Entry 3 is being synced, and its acknowledgement waits for that.
+/// A follower whose entries 1 and 2 are durable. Entry 3 is being synced, and its acknowledgement
+/// waits for that.
 fn busy_follower() -> Tracked {
     let mut follower = Tracked::new(1, 3);
     for request in [entries(1, at(0, 0), 1, 2), entries(1, at(1, 2), 1, 1)] {
@@ -509,7 +511,8 @@ fn hand_over(node: &mut Tracked, term: u64) {
     node.receive(2, Message::TimeoutNow(TimeoutNow { term, stopped }));
 }
 
-// Without it: the node campaigns with a commit, and perhaps a membership change that rests on it, which a crash then undoes.
+// Without it: the node campaigns with a commit, and perhaps a membership change that rests on it,
+// which a crash then undoes.
 #[test]
 fn a_former_leader_campaigns_only_when_its_commits_are_durable() {
     let mut node = leader_ahead_of_its_disk();
@@ -535,7 +538,8 @@ fn a_campaign_waits_for_those_commits_after_another_leader_too() {
     let mut node = leader_ahead_of_its_disk();
     node.receive(2, Message::AppendEntries(entries(2, at(1, 2), 2, 1)));
     hand_over(&mut node, 2);
-    // The write of the second leader's entry needs another sync, which the campaign does not wait for.
+    // The write of the second leader's entry needs another sync, which the campaign does not wait
+    // for.
     assert_eq!(vote_requests(&mut node), [0, 2]);
 }
 

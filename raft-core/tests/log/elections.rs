@@ -48,8 +48,8 @@ fn a_node_that_has_not_joined_votes() {
     assert!(votes(&mut replicas, 4, 1, 5));
 }
 
-// Leader 1 adds voter 4 and dies before node 3 receives the change. Without it: node 3 ignores the vote requests of node 4, and {2, 3, 4}
-// elect nobody.
+// Leader 1 adds voter 4 and dies before node 3 receives the change. Without it: node 3 ignores the
+// vote requests of node 4, and {2, 3, 4} elect nobody.
 #[test]
 fn a_node_votes_for_a_candidate_that_it_does_not_know() {
     let mut replicas = Replicas::new(3, Options::default());

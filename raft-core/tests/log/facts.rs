@@ -8,7 +8,8 @@ use raft_core::{Action, Event, LogIndex, LogPosition, Message, NodeId, Term};
 use super::driver::Driver;
 use super::steps::*;
 
-/// Node 1 as a follower in term 2. It has synced three entries of term 1, and does not know that any is committed.
+/// Node 1 as a follower in term 2. It has synced three entries of term 1, and does not know that
+/// any is committed.
 fn follower() -> Driver {
     let mut driver = Driver::new(3);
     driver.receive(2, Message::AppendEntries(entries(2, at(0, 0), 1, 3)));
@@ -62,7 +63,8 @@ fn a_learned_commit_of_an_entry_that_is_not_in_the_log_changes_nothing() {
     }
 }
 
-// Without it: the leader of term 4, which may not have the entry, contradicts the committed log of its follower.
+// Without it: the leader of term 4, which may not have the entry, contradicts the committed log of
+// its follower.
 #[test]
 fn the_term_of_a_learned_commit_is_durable_before_the_commit() {
     for mut driver in [follower(), leader()] {

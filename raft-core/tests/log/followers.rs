@@ -90,7 +90,8 @@ fn a_leader_goes_back_once_a_round() {
     assert_eq!(back(&mut replicas, 5), 2);
 }
 
-// Without it: replication deadlocks. The leader sends nothing because the window is full, and the follower has nothing to acknowledge.
+// Without it: replication deadlocks. The leader sends nothing because the window is full, and the
+// follower has nothing to acknowledge.
 #[test]
 fn a_full_window_that_was_lost_is_sent_again() {
     let options = Options {
@@ -141,7 +142,8 @@ fn a_response_to_an_old_round_counts_for_the_log() {
     assert_eq!(replicas.commit_of(1), 6);
 }
 
-// A lower `matched` would hide that a committed entry has too few copies. One report is enough, and a round comes every 100 ms.
+// A lower `matched` would hide that a committed entry has too few copies. One report is enough, and
+// a round comes every 100 ms.
 #[test]
 fn a_follower_that_lost_entries_is_reported_once() {
     let follower = NodeId(2);
@@ -181,7 +183,8 @@ fn only_a_leader_sends_the_commit_index_on_request() {
     assert_eq!(replicas.step(3, Event::NotifyCommit { follower }), []);
 }
 
-// Node 1 leads twice, and entries of its first term arrive in its second. Without it: a healthy follower is reported.
+// Node 1 leads twice, and entries of its first term arrive in its second. Without it: a healthy
+// follower is reported.
 #[test]
 fn the_refusal_of_an_earlier_term_is_no_loss_of_entries() {
     let mut replicas = replicated();
@@ -199,7 +202,8 @@ fn the_refusal_of_an_earlier_term_is_no_loss_of_entries() {
     assert!(!progress(&replicas, 2).lost_entries);
 }
 
-// Without it: the old member's acknowledgements and promises count for the new member, which may have the same id.
+// Without it: the old member's acknowledgements and promises count for the new member, which may
+// have the same id.
 #[test]
 fn a_new_member_in_an_old_slot_starts_from_zero() {
     for id in [4, 2] {
@@ -253,7 +257,8 @@ fn a_leader_repairs_every_log_of_figure_7() {
     }
 }
 
-// "It is possible to skip all entries of a term": without it, the repair of a long log takes minutes.
+// "It is possible to skip all entries of a term": without it, the repair of a long log takes
+// minutes.
 #[test]
 fn the_search_for_a_common_entry_takes_at_most_one_message_a_term() {
     let long = |term, before: &[u64]| [before, &[term; 50]].concat();

@@ -1,4 +1,5 @@
-//! Membership changes: section 6 of the paper, in the single-server form of chapter 4 of the thesis.
+//! Membership changes: section 6 of the paper, in the single-server form of chapter 4 of the
+//! thesis.
 
 use raft_core::log::Change;
 use raft_core::message::AppendResult;
@@ -18,8 +19,9 @@ fn led_by_1(count: u64) -> Replicas {
     replicas
 }
 
-// In {1, 2, 3, 4}, leader 1 promotes node 5, and only node 5 receives that entry. Leader 2 removes node 1, and only node 3 receives that
-// one. Without it: {2, 3} commit the removal, and {1, 4, 5} elect node 1, which does not have it.
+// In {1, 2, 3, 4}, leader 1 promotes node 5, and only node 5 receives that entry. Leader 2 removes
+// node 1, and only node 3 receives that one. Without it: {2, 3} commit the removal, and {1, 4, 5}
+// elect node 1, which does not have it.
 #[test]
 fn no_change_before_an_entry_of_the_leaders_term_is_committed() {
     let mut replicas = led_by_1(4);
@@ -41,8 +43,9 @@ fn no_change_before_an_entry_of_the_leaders_term_is_committed() {
     assert_eq!(reports(&actions), [Report::ChangeRefused { reason }]);
 }
 
-// Only leader 1 holds its promotion of node 4. The next leader reaches only node 4, and dies. Without it: node 1 needs the vote of node 4,
-// which has a newer log and does not campaign, and node 3 needs the vote of node 1.
+// Only leader 1 holds its promotion of node 4. The next leader reaches only node 4, and dies.
+// Without it: node 1 needs the vote of node 4, which has a newer log and does not campaign, and
+// node 3 needs the vote of node 1.
 #[test]
 fn a_learner_gets_no_entry_before_the_leaders_first_commit() {
     let mut replicas = led_by_1(3);
@@ -85,8 +88,8 @@ fn one_change_at_a_time() {
     assert_eq!(refusal(&replicas, next), None);
 }
 
-// Leader 1 has a lease from a round that only node 2 has received. During the lease, 4 and 5 become voters. Without it: {3, 4, 5} time out
-// and elect a second leader.
+// Leader 1 has a lease from a round that only node 2 has received. During the lease, 4 and 5 become
+// voters. Without it: {3, 4, 5} time out and elect a second leader.
 #[test]
 fn two_changes_do_not_break_a_lease() {
     let mut replicas = led_by_1(3);
@@ -160,8 +163,8 @@ fn a_change_can_name_the_members_that_it_was_made_for() {
     assert_eq!(refused, Err(ChangeRefusal::Outdated));
 }
 
-// Node 1 adds node 4 in entry 3 and loses its leadership. Entry 3 of the next leader removes node 3. Without it: an operator
-// who has seen the first of them changes the members of the second.
+// Node 1 adds node 4 in entry 3 and loses its leadership. Entry 3 of the next leader removes
+// node 3. Without it: an operator who has seen the first of them changes the members of the second.
 #[test]
 fn entries_of_two_leaders_make_different_members() {
     let mut replicas = led_by_1(3);
@@ -183,7 +186,8 @@ fn entries_of_two_leaders_make_different_members() {
     assert_eq!(check(members.entry()), None);
 }
 
-// {1, 2, 3} without 3 cannot remove 2: {1, 3} would have no majority, and nobody could ever lead again.
+// {1, 2, 3} without 3 cannot remove 2: {1, 3} would have no majority, and nobody could ever lead
+// again.
 #[test]
 fn a_change_leaves_a_majority_that_is_alive() {
     let mut replicas = led_by_1(3);
@@ -197,8 +201,8 @@ fn a_change_leaves_a_majority_that_is_alive() {
     assert_eq!(refusal(&replicas, dead), None);
 }
 
-// Node 2 of {1, 2, 3} acknowledges heartbeats but lags. Without it: {1, 2} commits nothing until node 2 has caught up, and the change
-// cannot be undone meanwhile.
+// Node 2 of {1, 2, 3} acknowledges heartbeats but lags. Without it: {1, 2} commits nothing until
+// node 2 has caught up, and the change cannot be undone meanwhile.
 #[test]
 fn a_change_leaves_a_majority_that_has_the_log() {
     let mut replicas = led_by_1(3);
@@ -241,7 +245,8 @@ fn a_learner_is_promoted_when_it_has_caught_up() {
     assert_eq!(refusal(&replicas, promote), Some(ChangeRefusal::Behind));
 }
 
-// A voter is dead, too. The refusal must name the learner, which may simply not have been started yet.
+// A voter is dead, too. The refusal must name the learner, which may simply not have been started
+// yet.
 #[test]
 fn a_learner_that_lags_behind_is_the_first_reason() {
     let mut replicas = led_by_1(3);
@@ -294,8 +299,8 @@ fn a_node_joins_with_the_snapshot_of_an_empty_log() {
     assert_eq!(joined.last_log(), leader.last_log());
 }
 
-// In {1, 2, 3}, leader 2 removes node 1, sends the entry only to node 1, and dies. Node 1 could not be elected, and would refuse its vote
-// to node 3.
+// In {1, 2, 3}, leader 2 removes node 1, sends the entry only to node 1, and dies. Node 1 could not
+// be elected, and would refuse its vote to node 3.
 #[test]
 fn a_removed_member_is_notified_when_its_removal_is_committed() {
     let mut replicas = led_by_1(3);

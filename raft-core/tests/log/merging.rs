@@ -1,4 +1,5 @@
-//! `Node` minimizes messages: it merges pending ones, and piggybacks the commit index on the next entries.
+//! `Node` minimizes messages: it merges pending ones, and piggybacks the commit index on the next
+//! entries.
 
 use raft_core::log::{Change, LogAction};
 use raft_core::message::{AppendEntriesResponse, Round};
@@ -179,7 +180,8 @@ fn a_member_that_returns_waits_for_nothing() {
     assert_eq!(told(3, &commit(&mut leader, 4)), []);
 }
 
-// Without it: a piggybacked commit index takes effect one sync later than a separate commit notice would.
+// Without it: a piggybacked commit index takes effect one sync later than a separate commit notice
+// would.
 #[test]
 fn a_commit_passes_the_write_of_later_entries_unless_they_change_the_members() {
     for change in [None, Some(Change::Remove(NodeId(3)))] {

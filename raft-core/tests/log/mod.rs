@@ -1,5 +1,5 @@
-//! Log replication, snapshots and membership changes. Each test runs the events that would cause a failure without one rule, and its
-//! "Without it" comment names that failure.
+//! Log replication, snapshots and membership changes. Each test runs the events that would cause a
+//! failure without one rule, and its "Without it" comment names that failure.
 
 mod any_event;
 mod any_order;

@@ -1,5 +1,5 @@
-//! A simulated cluster that replicates a log. It stores the content of entries, tears writes in crashes, and checks that all nodes commit
-//! the same entries.
+//! A simulated cluster that replicates a log. It stores the content of entries, tears writes in
+//! crashes, and checks that all nodes commit the same entries.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -126,7 +126,8 @@ impl Replicas {
         replicas
     }
 
-    /// Nodes that restart with these logs, each a list of terms. All are in the latest of these terms.
+    /// Nodes that restart with these logs, each a list of terms. All are in the latest of these
+    /// terms.
     pub(crate) fn with_logs(logs: &[&[u64]], options: Options) -> Self {
         let mut replicas = Replicas::new(logs.len() as u64, options);
         let latest = logs.iter().flat_map(|terms| terms.iter()).max();
@@ -329,7 +330,8 @@ impl Replicas {
         }
     }
 
-    /// State machine safety: "no other server will ever apply a different log entry for the same index."
+    /// State machine safety: "no other server will ever apply a different log entry for the same
+    /// index."
     fn commit(&mut self, id: u64, through: LogPosition) {
         let node = self.nodes.get_mut(&id).unwrap();
         assert!(through.index > node.committed, "the commit index falls");
@@ -357,8 +359,8 @@ impl Replicas {
         node.committed = through.index;
     }
 
-    /// Leader completeness: "if a log entry is committed in a given term, then that entry will be present in the logs of the
-    /// leaders for all higher-numbered terms."
+    /// Leader completeness: "if a log entry is committed in a given term, then that entry will be
+    /// present in the logs of the leaders for all higher-numbered terms."
     fn elected(&mut self, id: u64, term: Term) {
         assert_eq!(
             self.leaders.insert(term, id),

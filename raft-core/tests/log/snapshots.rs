@@ -48,7 +48,8 @@ fn a_snapshot_replaces_a_log_that_differs() {
     assert_eq!(replicas.raft(2).state().last_log(), position);
 }
 
-// Without it: node 2 keeps a change that was never committed, and two majorities have no voter in common.
+// Without it: node 2 keeps a change that was never committed, and two majorities have no voter in
+// common.
 #[test]
 fn a_snapshot_brings_its_members() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -84,7 +85,8 @@ fn only_committed_entries_are_compacted() {
     }
 }
 
-// The driver deletes the entries later, perhaps on another thread. Without it: the core asks it to send entries that are gone.
+// The driver deletes the entries later, perhaps on another thread. Without it: the core asks it to
+// send entries that are gone.
 #[test]
 fn the_core_asks_for_no_entry_that_is_about_to_be_deleted() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -193,7 +195,8 @@ fn a_restarted_node_commits_from_its_snapshot_on() {
     assert_eq!(replicas.raft(2).state().log().unwrap().base().index.0, 2);
 }
 
-// Without it: entries 6 to 9 are in neither of them, and the state machine continues without having applied them.
+// Without it: entries 6 to 9 are in neither of them, and the state machine continues without having
+// applied them.
 #[test]
 fn a_snapshot_that_ends_before_the_log_begins_is_refused() {
     let log = || StoredLog::behind(at(1, 9), initial_members());

@@ -13,7 +13,8 @@ fn paused(replicas: &mut Replicas, ids: &[u64]) {
     }
 }
 
-// Without it: nobody can lead, because the only voter with the entry does not campaign, and refuses all others.
+// Without it: nobody can lead, because the only voter with the entry does not campaign, and refuses
+// all others.
 #[test]
 fn a_paused_node_with_the_only_copy_leads_until_another_has_it() {
     let mut cluster = Replicas::new(3, Options::default());

@@ -1,4 +1,5 @@
-//! Leadership transfer with a log (thesis section 3.10), and the limits on a leader's uncommitted entries and stalls.
+//! Leadership transfer with a log (thesis section 3.10), and the limits on a leader's uncommitted
+//! entries and stalls.
 
 use raft_core::message::AppendResult;
 use raft_core::report::{LostReason, ProposalRefusal, TransferRefusal};
@@ -49,7 +50,8 @@ fn a_leader_whose_successor_does_not_catch_up_stays_in_office() {
     assert_eq!(refusal(&replicas), None);
 }
 
-// Without it: the leader of an idle cluster transfers leadership to a dead voter that has the whole log, and nobody leads for T.
+// Without it: the leader of an idle cluster transfers leadership to a dead voter that has the whole
+// log, and nobody leads for T.
 #[test]
 fn the_default_successor_is_alive() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -99,7 +101,8 @@ fn a_leader_limits_what_is_not_committed() {
     assert_eq!(refusal(&replicas), None);
 }
 
-/// Counts the rounds until the leader, node 1, steps down. Messages about the log are lost, heartbeats are not.
+/// Counts the rounds until the leader, node 1, steps down. Messages about the log are lost,
+/// heartbeats are not.
 fn rounds_without_log(replicas: &mut Replicas) -> u32 {
     for round in 0..100 {
         let actions = replicas.fire(1, Timer::Heartbeat);
@@ -113,7 +116,8 @@ fn rounds_without_log(replicas: &mut Replicas) -> u32 {
     panic!("node 1 still leads");
 }
 
-// Without it: heartbeats keep a leader that can commit nothing. A large entry on a slow line needs more time each time.
+// Without it: heartbeats keep a leader that can commit nothing. A large entry on a slow line needs
+// more time each time.
 #[test]
 fn a_leader_whose_entries_nobody_acknowledges_steps_down() {
     let mut replicas = Replicas::new(3, Options::default());
@@ -148,8 +152,8 @@ fn a_follower_that_loads_a_snapshot_counts_by_its_heartbeats() {
     assert_eq!(replicas.leaders(), [1]);
 }
 
-// Without it: of five nodes two are dead and one loads a snapshot. The fourth has all entries, so it is not asked any more,
-// and its silence ends the leadership.
+// Without it: of five nodes two are dead and one loads a snapshot. The fourth has all entries, so
+// it is not asked any more, and its silence ends the leadership.
 #[test]
 fn a_follower_that_has_all_entries_need_not_say_so_again() {
     let mut replicas = Replicas::new(5, Options::default());

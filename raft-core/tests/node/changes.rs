@@ -131,7 +131,8 @@ fn a_moved_voter_that_lags_does_not_divert_its_own_packets() {
     cluster.elect(2);
 }
 
-/// Release 0.2.0 answers a request for its term, which is body 4, with body 5: the same nonce and the term.
+/// Release 0.2.0 answers a request for its term, which is body 4, with body 5: the same nonce and
+/// the term.
 fn response_of_0_2_0(request: &Packet) -> Option<Packet> {
     let mut bytes = request.encode();
     let (_, body) = postcard::take_from_bytes::<Option<u32>>(&bytes[2..]).unwrap();

@@ -1,4 +1,5 @@
-//! A cluster of `Node`s whose packets, syncs and captures a test can hold back. The state is the list of all commands, one per line.
+//! A cluster of `Node`s whose packets, syncs and captures a test can hold back. The state is the
+//! list of all commands, one per line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -240,7 +241,8 @@ impl Cluster {
         panic!("the packets never end");
     }
 
-    /// Polls all nodes, and delivers the packets that are in flight. Returns whether there were any.
+    /// Polls all nodes, and delivers the packets that are in flight. Returns whether there were
+    /// any.
     pub(super) fn hop(&mut self) -> bool {
         self.poll_all();
         let packets = std::mem::take(&mut self.in_flight);

@@ -1,4 +1,5 @@
-//! Versions 1 and 2 of the encoding. The `.hex` files are frozen: every later release must read them.
+//! Versions 1 and 2 of the encoding. The `.hex` files are frozen: every later release must read
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,7 +41,8 @@ fn run() -> Cluster {
     cluster
 }
 
-/// The kind of a packet follows the version and the cluster's id, and the kind of its message follows that.
+/// The kind of a packet follows the version and the cluster's id, and the kind of its message
+/// follows that.
 fn kind(packet: &Packet) -> (u8, Option<u8>) {
     let bytes = packet.encode();
     let (_, body) = postcard::take_from_bytes::<Option<u32>>(&bytes[2..]).unwrap();
@@ -104,7 +106,8 @@ fn the_frozen_packets_keep_their_bytes_and_cover_every_kind() {
         sent.iter()
             .all(|sent| kinds.contains_key(&kind(&sent.packet)))
     );
-    // The messages have the frozen encoding of `wire`. The other packets do not depend on timing, so the run repeats them.
+    // The messages have the frozen encoding of `wire`. The other packets do not depend on timing,
+    // so the run repeats them.
     assert!(
         packets
             .iter()
@@ -146,7 +149,8 @@ fn an_upgraded_cluster_writes_version_1_until_it_uses_a_new_change() {
     }
 }
 
-/// `0.3.0.hex` has the records of the leader of a cluster with an identity, which has demoted node 3 and moved node 2.
+/// `0.3.0.hex` has the records of the leader of a cluster with an identity, which has demoted node
+/// 3 and moved node 2.
 #[test]
 fn the_frozen_records_of_version_2_restore_their_state_and_members() {
     let frozen = unhex(include_str!("0.3.0.hex"));

@@ -1,4 +1,5 @@
-//! A state that stores its own applied index, a storage that tears no records, and a budget for the log's memory.
+//! A state that stores its own applied index, a storage that tears no records, and a budget for the
+//! log's memory.
 
 use std::cmp::Reverse;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! What a node holds and sends under load: commands, entries and chunks in flight, and input that never pauses.
+//! What a node holds and sends under load: commands, entries and chunks in flight, and input that
+//! never pauses.
 
 use std::time::Duration;
 
@@ -189,7 +190,8 @@ fn chunks_pass_a_queue_of_four_packets_about_once() {
     assert!(link.bulk_bytes < 1_500_000, "{}", link.bulk_bytes);
 }
 
-/// Passes in an input before every call of `next`, for two election timeouts. Returns the syncs and the heartbeats.
+/// Passes in an input before every call of `next`, for two election timeouts. Returns the syncs and
+/// the heartbeats.
 fn under_steady_input(
     cluster: &mut Cluster,
     id: u64,

@@ -23,7 +23,8 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Runs until node 3 has the leader's state, and returns how long that took. Only that node's packets use the link.
+    /// Runs until node 3 has the leader's state, and returns how long that took. Only that node's
+    /// packets use the link.
     pub(super) fn catch_up(&mut self, cluster: &mut Cluster) -> Duration {
         let start = cluster.now;
         while cluster.hosts[&3].state.len() < cluster.hosts[&1].state.len() {

@@ -1,4 +1,5 @@
-//! Directed schedules for `Node`. Random ones are in `raft-driver-sim`, whose checker runs a whole driver.
+//! Directed schedules for `Node`. Random ones are in `raft-driver-sim`, whose checker runs a whole
+//! driver.
 
 mod changes;
 mod clones;

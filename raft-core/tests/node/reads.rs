@@ -6,7 +6,8 @@ use raft_core::{Failure, Limits, NodeId, Record};
 
 use super::cluster::{Cluster, TICK};
 
-/// How many times a packet crosses the network before a read is answered, while the clock stands still.
+/// How many times a packet crosses the network before a read is answered, while the clock stands
+/// still.
 fn hops(cluster: &mut Cluster, id: u64) -> usize {
     let ticket = cluster.read(id);
     let mut hops = 0;
@@ -62,7 +63,8 @@ fn a_learner_that_lags_waits_for_the_latest_write() {
     assert_eq!(cluster.outcome(read), Ok("a\n".into()));
 }
 
-/// Node 1 is not polled while the others elect a leader, and then finds that its clock has stood still.
+/// Node 1 is not polled while the others elect a leader, and then finds that its clock has stood
+/// still.
 #[test]
 fn a_replaced_leader_with_a_stopped_clock_serves_no_stale_read() {
     let mut cluster = Cluster::new(3, Limits::default());

@@ -132,7 +132,8 @@ fn a_removed_node_that_does_not_know_the_leader_falls_quiet() {
     cluster.elect(3);
 }
 
-/// Node 3 has missed the addition of node 4, so it never asks that node. After its restart it also refuses votes at first.
+/// Node 3 has missed the addition of node 4, so it never asks that node. After its restart it also
+/// refuses votes at first.
 #[test]
 fn a_node_that_was_refused_keeps_campaigning() {
     let mut cluster = Cluster::new(3, Limits::default());

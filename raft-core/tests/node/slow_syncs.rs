@@ -8,7 +8,8 @@ use super::cluster::{Cluster, TICK};
 
 const T: Duration = Duration::from_millis(500);
 
-/// Proposes a command every T to whichever node leads. Returns how many of the last 40 were acknowledged.
+/// Proposes a command every T to whichever node leads. Returns how many of the last 40 were
+/// acknowledged.
 fn commits(cluster: &mut Cluster) -> usize {
     let mut tickets = Vec::new();
     for _ in 0..100 {

@@ -260,7 +260,8 @@ fn a_request_for_a_compaction_during_a_capture_causes_another_one() {
     assert_eq!(cluster.host(1).records[0].state(), Some(&b"a\n"[..]));
 }
 
-/// The leader takes a snapshot after every few commands, and so withdraws the offer long before the copy is complete.
+/// The leader takes a snapshot after every few commands, and so withdraws the offer long before the
+/// copy is complete.
 #[test]
 fn a_file_that_is_copied_during_several_compactions_is_enough() {
     let limits = Limits {

@@ -71,7 +71,8 @@ fn behind_snapshot(term: u64, writes: Vec<Write>) -> OldStorage<String> {
     }
 }
 
-/// Release 0.1.8 wrote both files. The node has a snapshot after "a", a log up to "b", and has then added a learner and committed "c".
+/// Release 0.1.8 wrote both files. The node has a snapshot after "a", a log up to "b", and has then
+/// added a learner and committed "c".
 #[test]
 fn the_json_and_the_postcard_of_the_release_load() {
     let loads: [fn() -> Stored; 2] = [

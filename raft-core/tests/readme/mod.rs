@@ -1,4 +1,5 @@
-//! Tests the loops in this crate's README, and the one in the main README. The other files here are exact copies of them.
+//! Tests the loops in this crate's README, and the one in the main README. The other files here are
+//! exact copies of them.
 
 mod node;
 

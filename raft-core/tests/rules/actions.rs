@@ -1,5 +1,5 @@
-//! The list of a step's actions: its order, and the reports in it. A node gives up leadership before it writes to the
-//! disk, and takes leadership after.
+//! The list of a step's actions: its order, and the reports in it. A node gives up leadership
+//! before it writes to the disk, and takes leadership after.
 
 use crate::common::*;
 
@@ -29,7 +29,8 @@ fn leadership_lost_is_the_first_action() {
     assert_eq!(lost(&actions), Some((1, LostReason::HigherTerm)));
 }
 
-// Without it: the new leader sends heartbeats in a term that it has not reached in the view of its driver.
+// Without it: the new leader sends heartbeats in a term that it has not reached in the view of its
+// driver.
 #[test]
 fn leadership_gained_comes_before_the_first_round() {
     let actions = Node::new(1, 3).candidate().receive(2, grant(1));

@@ -37,7 +37,8 @@ fn an_impossible_hard_state_is_refused() {
     let node = Node::restored(1, 3, Options::default(), longest);
     assert_eq!(node.raft.state().hard_state(), longest);
 
-    // Without it: a node that promised a leader not to vote restarts with plain Raft and votes at once.
+    // Without it: a node that promised a leader not to vote restarts with plain Raft and votes at
+    // once.
     let error = restore(plain(), members(1), disk(1, None));
     assert_eq!(error, RestoreError::PromiseInPlainRaft { value: T });
     assert!(error.to_string().contains("500ms"), "{error}");

@@ -2,8 +2,8 @@
 
 use crate::common::*;
 
-/// Runs an election of three nodes. The victim crashes after `left` actions and restarts. Returns whether it had more
-/// actions.
+/// Runs an election of three nodes. The victim crashes after `left` actions and restarts. Returns
+/// whether it had more actions.
 fn crash_after(victim: u64, mut left: usize) -> bool {
     let mut cluster = Cluster::new(3);
     cluster.part_two();

@@ -6,8 +6,9 @@ use raft_core::message::RequestPreVote;
 
 use crate::common::*;
 
-// Figure 2, candidates: "On conversion to candidate, start election: increment currentTerm, vote for self, reset
-// election timer, send RequestVote RPCs to all other servers … If election timeout elapses: start new election".
+// Figure 2, candidates: "On conversion to candidate, start election: increment currentTerm, vote
+// for self, reset election timer, send RequestVote RPCs to all other servers … If election timeout
+// elapses: start new election".
 #[test]
 fn in_plain_raft_each_timeout_starts_an_election() {
     let disk = |term, vote| HardState {
@@ -64,8 +65,8 @@ fn requests_are_repeated_every_half_heartbeat_interval_until_they_are_granted() 
     }
 }
 
-// Figure 2, candidates: "If votes received from majority of servers: become leader". A refusal does not end a
-// candidacy: its reason may pass before the timeout ends.
+// Figure 2, candidates: "If votes received from majority of servers: become leader". A refusal does
+// not end a candidacy: its reason may pass before the timeout ends.
 #[test]
 fn a_candidate_with_the_votes_of_a_majority_becomes_leader() {
     for options in both_protocols() {
@@ -85,8 +86,8 @@ fn a_candidate_with_the_votes_of_a_majority_becomes_leader() {
     }
 }
 
-// Section 5.2: "if it receives votes from a majority of the servers in the full cluster for the same term".
-// Without it: a duplicated or late datagram elects a leader.
+// Section 5.2: "if it receives votes from a majority of the servers in the full cluster for the
+// same term". Without it: a duplicated or late datagram elects a leader.
 #[test]
 fn a_vote_counts_once_and_only_in_its_term() {
     let mut node = Node::new(1, 5).candidate();
@@ -133,8 +134,8 @@ fn replaying_all_earlier_responses_elects_no_leader() {
     }
 }
 
-// Section 5.4.1: "prevent a candidate from winning an election unless its log contains all committed entries". Without
-// a majority of living voters no node wins.
+// Section 5.4.1: "prevent a candidate from winning an election unless its log contains all
+// committed entries". Without a majority of living voters no node wins.
 #[test]
 fn a_candidate_wins_if_a_majority_lives_and_has_no_longer_log() {
     // Voters, dead voters, voters with a longer log, and whether node 1 wins.
@@ -180,7 +181,8 @@ fn a_majority_without_the_newest_entry_elects_in_the_second_attempt() {
             };
             Node::restored(id, 5, options, disk).with_log(end)
         };
-        // Node 3 led term 2 with the votes of 4 and 5, and appended an entry without replicating it.
+        // Node 3 led term 2 with the votes of 4 and 5, and appended an entry without replicating
+        // it.
         let nodes = [
             (1, log(1, 1), 1, 1),
             (2, log(1, 1), 1, 1),
@@ -198,7 +200,8 @@ fn a_majority_without_the_newest_entry_elects_in_the_second_attempt() {
     }
 }
 
-// Section 5.2: "In normal operation there is exactly one leader and all of the other servers are followers."
+// Section 5.2: "In normal operation there is exactly one leader and all of the other servers are
+// followers."
 #[test]
 fn a_healthy_cluster_elects_one_leader_and_keeps_it() {
     for n in 1..=7 {
@@ -243,7 +246,8 @@ fn two_voters_need_each_other() {
     assert!(cluster.highest_term() <= term + 2);
 }
 
-// Section 5.2: "In this case the term will end with no leader; a new term (with a new election) will begin shortly."
+// Section 5.2: "In this case the term will end with no leader; a new term (with a new election)
+// will begin shortly."
 #[test]
 fn after_a_split_vote_a_later_term_has_a_leader() {
     let mut cluster = Cluster::with(4, |_| plain());

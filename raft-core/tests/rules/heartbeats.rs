@@ -1,9 +1,11 @@
-//! Heartbeats and their rounds. Each broadcast of heartbeats is a numbered round, and each response echoes its round.
+//! Heartbeats and their rounds. Each broadcast of heartbeats is a numbered round, and each response
+//! echoes its round.
 
 use crate::common::*;
 
-// Figure 2, leaders: "Upon election: send initial empty Heartbeat RPCs (heartbeat) to each server; repeat during
-// idle periods". The driver reads the time of a round before the first message leaves: the lease counts from then.
+// Figure 2, leaders: "Upon election: send initial empty Heartbeat RPCs (heartbeat) to each server;
+// repeat during idle periods". The driver reads the time of a round before the first message
+// leaves: the lease counts from then.
 #[test]
 fn a_leader_starts_a_round_at_once_and_in_every_heartbeat_interval() {
     let mut leader = Node::new(2, 3).candidate();
@@ -22,9 +24,10 @@ fn a_leader_starts_a_round_at_once_and_in_every_heartbeat_interval() {
     }
 }
 
-// Section 5.2: "If the leader's term … is at least as large as the candidate's current term, then the candidate recognizes the leader as
-// legitimate and returns to follower state." Without part one: a voter acknowledges a leader, and votes for another node while the leader
-// has a valid lease.
+// Section 5.2: "If the leader's term … is at least as large as the candidate's current term, then
+// the candidate recognizes the leader as legitimate and returns to follower state." Without part
+// one: a voter acknowledges a leader, and votes for another node while the leader has a valid
+// lease.
 #[test]
 fn a_heartbeat_makes_any_node_a_follower_in_part_one() {
     for node in in_each_role(3, 4) {
@@ -62,7 +65,8 @@ fn a_response_echoes_the_round() {
     }
 }
 
-// Without it: a network that repeats heartbeats keeps the followers of a dead leader from electing another.
+// Without it: a network that repeats heartbeats keeps the followers of a dead leader from electing
+// another.
 #[test]
 fn a_heartbeat_of_an_old_round_changes_nothing() {
     let mut follower = Node::new(1, 3).following(2);
@@ -115,7 +119,8 @@ fn rounds_restart_in_each_term() {
     );
 }
 
-// Without it: a late response confirms the newest round, and the leader takes a lease without the promises behind it.
+// Without it: a late response confirms the newest round, and the leader takes a lease without the
+// promises behind it.
 #[test]
 fn a_response_counts_only_for_its_own_round() {
     let mut leader = Node::new(1, 3).leader();
@@ -129,7 +134,8 @@ fn a_response_counts_only_for_its_own_round() {
     leader.assert_drops(3, ack(1, 2), DropReason::Stale);
 }
 
-// A rejection that carries the leader's own term responds to a heartbeat of an earlier term. Its sender had already moved to this term.
+// A rejection that carries the leader's own term responds to a heartbeat of an earlier term. Its
+// sender had already moved to this term.
 #[test]
 fn a_refusal_or_a_response_to_a_future_round_confirms_nothing() {
     let mut leader = Node::new(1, 3).leader();

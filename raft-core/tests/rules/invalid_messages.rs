@@ -1,9 +1,10 @@
-//! Messages that no correct node sends, and timers that were replaced. They change nothing, and messages are reported.
+//! Messages that no correct node sends, and timers that were replaced. They change nothing, and
+//! messages are reported.
 
 use crate::common::*;
 
-// Without it: a node of another cluster raises terms and elects leaders. A node may also receive its own vote from the
-// network, and must not win with it.
+// Without it: a node of another cluster raises terms and elects leaders. A node may also receive
+// its own vote from the network, and must not win with it.
 #[test]
 fn a_message_of_an_unknown_node_or_of_the_node_itself_is_dropped() {
     for mut node in in_each_role(3, 4) {
@@ -43,7 +44,8 @@ fn a_second_leader_in_a_term_is_dropped() {
     }
 }
 
-// Without it: one datagram makes a new node store a vote in term 0, and no restore accepts that hard state.
+// Without it: one datagram makes a new node store a vote in term 0, and no restore accepts that
+// hard state.
 #[test]
 fn there_is_no_election_in_term_0() {
     let node = Node::new(1, 3);
@@ -104,7 +106,8 @@ fn a_timer_with_any_number_but_the_latest_has_no_effect() {
     }
 }
 
-// Without it: a replaced timer fires late, and the follower gives up on a leader whose heartbeat it has just received.
+// Without it: a replaced timer fires late, and the follower gives up on a leader whose heartbeat it
+// has just received.
 #[test]
 fn each_timer_has_its_own_number_and_fires_once() {
     let mut follower = Node::new(1, 3).following(2);

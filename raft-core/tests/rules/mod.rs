@@ -1,5 +1,6 @@
-//! The rules of elections, each with a test that fails without the rule. A comment "Without it" says what would go
-//! wrong. The sentences of the Raft paper are quoted at their tests; `docs/internals/figure2.md` lists them with the code.
+//! The rules of elections, each with a test that fails without the rule. A comment "Without it"
+//! says what would go wrong. The sentences of the Raft paper are quoted at their tests;
+//! `docs/internals/figure2.md` lists them with the code.
 
 mod actions;
 mod configuration;

@@ -1,5 +1,5 @@
-//! Elections while messages are lost or links are broken. Time is simulated and the seeds are fixed: a test either
-//! always passes or always fails.
+//! Elections while messages are lost or links are broken. Time is simulated and the seeds are
+//! fixed: a test either always passes or always fails.
 
 use crate::common::*;
 
@@ -14,8 +14,8 @@ fn followers_of(cluster: &Cluster, leader: u64, n: u64) -> usize {
     (1..=n).filter(follows).count()
 }
 
-// Without check-quorum: the leader reaches only node 3, which therefore keeps refusing votes. Nodes 3, 4 and 5 are a connected majority but
-// never elect a leader.
+// Without check-quorum: the leader reaches only node 3, which therefore keeps refusing votes. Nodes
+// 3, 4 and 5 are a connected majority but never elect a leader.
 #[test]
 fn a_leader_that_reaches_one_follower_of_a_majority_is_replaced() {
     for seed in SEEDS {
@@ -39,7 +39,8 @@ fn a_leader_that_reaches_one_follower_of_a_majority_is_replaced() {
     }
 }
 
-// Without check-quorum: the leader's heartbeats keep all followers from campaigning, although it receives no responses.
+// Without check-quorum: the leader's heartbeats keep all followers from campaigning, although it
+// receives no responses.
 #[test]
 fn a_leader_that_can_send_but_not_receive_is_replaced() {
     for seed in SEEDS {
@@ -58,7 +59,8 @@ fn a_leader_that_can_send_but_not_receive_is_replaced() {
     }
 }
 
-// Without stickiness and pre-vote: a node that receives nothing from the leader deposes it again and again.
+// Without stickiness and pre-vote: a node that receives nothing from the leader deposes it again
+// and again.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_node_that_does_not_hear_the_leader_disturbs_nobody_in_ci() {
@@ -169,7 +171,8 @@ fn partitions_shorter_than_t_cost_no_election() {
     cluster.assert_led_by(1, 1);
 }
 
-// Without pre-vote: the term of the isolated node grows, and the node deposes the leader when it returns.
+// Without pre-vote: the term of the isolated node grows, and the node deposes the leader when it
+// returns.
 #[test]
 fn a_returning_node_disturbs_nobody() {
     for seed in SEEDS {
@@ -214,8 +217,9 @@ fn a_bare_majority_elects_within_4t() {
     }
 }
 
-// Node 3 voted for itself in term 7, which the others have not reached. It refuses their heartbeats, and they refuse it their votes. Its
-// response to a heartbeat makes the cluster move on.
+// Node 3 voted for itself in term 7, which the others have not reached. It refuses their
+// heartbeats, and they refuse it their votes. Its response to a heartbeat makes the cluster move
+// on.
 #[test]
 fn a_node_with_a_higher_term_rejoins() {
     let ahead = Node::restored(3, 3, Options::default(), disk(7, Some(3)));

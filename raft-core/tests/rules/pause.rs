@@ -99,7 +99,8 @@ fn a_resumed_node_campaigns_again() {
     assert!(can_campaign(&mut node));
 }
 
-// Without it: a resume ends the promise to a leader, or delays the election of a node that was not paused.
+// Without it: a resume ends the promise to a leader, or delays the election of a node that was not
+// paused.
 #[test]
 fn a_resume_changes_neither_part_one_nor_a_node_that_was_not_paused() {
     let mut follower = Node::new(1, 3).following(2);

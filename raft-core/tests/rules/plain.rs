@@ -1,5 +1,5 @@
-//! Plain Raft has no pre-vote, no leader stickiness, no check-quorum and no leases: each would break without the
-//! others.
+//! Plain Raft has no pre-vote, no leader stickiness, no check-quorum and no leases: each would
+//! break without the others.
 
 use core::time::Duration;
 
@@ -77,7 +77,8 @@ fn a_plain_follower_does_not_acknowledge_a_leader_with_leases() {
     );
 }
 
-// The weakness that pre-vote removes: a node with a short log cannot win, but deposes the leader when it returns.
+// The weakness that pre-vote removes: a node with a short log cannot win, but deposes the leader
+// when it returns.
 #[test]
 fn in_plain_raft_a_returning_candidate_deposes_the_leader() {
     let node = |id| Node::with(id, 3, plain()).with_log(log(1, if id == 3 { 1 } else { 2 }));

@@ -2,7 +2,8 @@
 
 use crate::common::*;
 
-// Without it: a node that was cut off deposes a healthy leader with its higher term when it returns.
+// Without it: a node that was cut off deposes a healthy leader with its higher term when it
+// returns.
 #[test]
 fn a_node_campaigns_only_after_a_majority_granted_its_pre_vote() {
     let mut node = Node::new(1, 5).part_two();
@@ -66,7 +67,8 @@ fn a_pre_vote_request_changes_neither_term_nor_vote_nor_timeout() {
     }
 }
 
-// Without it: a node that fell behind asks for a term that all others have passed, and repeats that forever.
+// Without it: a node that fell behind asks for a term that all others have passed, and repeats that
+// forever.
 #[test]
 fn a_refused_pre_vote_carries_the_voters_term() {
     let mut behind = Node::at_term(1, 3, 2).pre_candidate();
@@ -79,7 +81,8 @@ fn a_refused_pre_vote_carries_the_voters_term() {
     assert_eq!(request.term(), Term(9));
 }
 
-// Without it: a grant that was delayed for a minute is counted, although its voter has a live leader again.
+// Without it: a grant that was delayed for a minute is counted, although its voter has a live
+// leader again.
 #[test]
 fn a_pre_vote_counts_only_for_its_own_request() {
     let mut node = Node::new(1, 3).part_two();
@@ -133,7 +136,8 @@ fn a_late_pre_vote_has_no_effect_after_the_election() {
     }
 }
 
-// Without it: both nodes grant the other's pre-vote, campaign in the same term, and split the votes.
+// Without it: both nodes grant the other's pre-vote, campaign in the same term, and split the
+// votes.
 #[test]
 fn of_two_simultaneous_pre_candidates_one_stands_back() {
     for n in [3, 4, 5] {
@@ -169,7 +173,8 @@ fn a_split_vote_is_resolved_by_the_next_election() {
     cluster.assert_led_by(2, 2);
 }
 
-// Without the limit: a rival that receives no responses, and so never wins, keeps a healthy node from campaigning.
+// Without the limit: a rival that receives no responses, and so never wins, keeps a healthy node
+// from campaigning.
 #[test]
 fn a_pre_candidate_stands_back_only_once() {
     let mut node = Node::new(1, 3).pre_candidate();
@@ -207,7 +212,8 @@ fn a_node_that_stood_back_asks_all_voters_again() {
     assert_eq!(node.role(), PreCandidate);
 }
 
-// Without it: a follower that missed some heartbeats requests votes until it wins, although its leader has just responded.
+// Without it: a follower that missed some heartbeats requests votes until it wins, although its
+// leader has just responded.
 #[test]
 fn a_pre_candidate_follows_its_leader_again_when_the_leader_responds() {
     let asking = Node::at_term(1, 3, 4).following(2).pre_candidate();
@@ -226,7 +232,8 @@ fn a_pre_candidate_follows_its_leader_again_when_the_leader_responds() {
     node.assert_drops(2, response, DropReason::Stale);
 }
 
-// Without it: the followers of a leader that is transferring leadership wait for T before they can elect another node.
+// Without it: the followers of a leader that is transferring leadership wait for T before they can
+// elect another node.
 #[test]
 fn a_transferring_leader_does_not_respond_as_leader() {
     let mut leader = Node::new(1, 3).leader();

@@ -1,5 +1,6 @@
-//! A voter that acknowledges a leader promises not to vote for T. The promise must outlast the leader's lease, even if the nodes have
-//! different election timeouts, or a node restarts with a different one.
+//! A voter that acknowledges a leader promises not to vote for T. The promise must outlast the
+//! leader's lease, even if the nodes have different election timeouts, or a node restarts with a
+//! different one.
 
 use core::time::Duration;
 
@@ -23,8 +24,8 @@ fn long_promise(voted_for: Option<u64>) -> HardState {
     }
 }
 
-// Without it: a follower with T = 300 ms acknowledges a leader with leases of 400 ms, and votes for another node 100 ms before the lease
-// ends.
+// Without it: a follower with T = 300 ms acknowledges a leader with leases of 400 ms, and votes for
+// another node 100 ms before the lease ends.
 #[test]
 fn a_follower_whose_timeout_does_not_exceed_the_lease_does_not_respond() {
     // 99/101 of 500 ms is 490.099 ms: the margin for clocks that drift by 1 % each.
@@ -55,7 +56,8 @@ fn a_follower_whose_timeout_does_not_exceed_the_lease_does_not_respond() {
     );
 }
 
-// Without it: a voter promises 10 s, restarts with T = 500 ms, and votes while a lease of 8 s is valid.
+// Without it: a voter promises 10 s, restarts with T = 500 ms, and votes while a lease of 8 s is
+// valid.
 #[test]
 fn after_a_restart_with_a_shorter_timeout_part_one_lasts_for_the_stored_timeout() {
     let mut node = Node::restored(1, 3, Options::default(), long_promise(None));
@@ -84,7 +86,8 @@ fn after_a_restart_with_a_shorter_timeout_part_one_lasts_for_the_stored_timeout(
     assert_eq!(set_for(&node.restarted().booted, Election), Some(T));
 }
 
-// Without it: a node promises the longer T, crashes, restarts with the shorter T, and has forgotten its promise.
+// Without it: a node promises the longer T, crashes, restarts with the shorter T, and has forgotten
+// its promise.
 #[test]
 fn a_longer_timeout_is_persisted_before_anything_else() {
     let node = Node::restored(1, 3, with_timeout(LONG), disk(3, Some(2)));

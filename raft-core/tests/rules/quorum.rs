@@ -1,11 +1,13 @@
-//! Check-quorum (thesis section 6.2) and leases: which rounds a majority has acknowledged, and the leases that result.
+//! Check-quorum (thesis section 6.2) and leases: which rounds a majority has acknowledged, and the
+//! leases that result.
 
 use core::time::Duration;
 
 use crate::common::*;
 
-// The model sorts the rounds that the voters have acknowledged, with the newest round for the leader itself, and picks the one that a
-// majority has reached. Without it: a round that half of the voters never saw establishes a lease.
+// The model sorts the rounds that the voters have acknowledged, with the newest round for the
+// leader itself, and picks the one that a majority has reached. Without it: a round that half of
+// the voters never saw establishes a lease.
 #[test]
 fn the_confirmed_round_is_the_newest_that_a_majority_has_acknowledged() {
     for n in (1..=12u64).chain([63, 64]) {
@@ -45,7 +47,8 @@ fn each_round_is_confirmed_once_and_none_by_the_election() {
     assert_eq!(confirmed, [None, Some(1), None, None]);
 }
 
-// Without it: a follower with a shorter election timeout acknowledges the round, and votes for another node while the lease is valid.
+// Without it: a follower with a shorter election timeout acknowledges the round, and votes for
+// another node while the lease is valid.
 #[test]
 fn a_leader_announces_and_takes_the_configured_lease() {
     for lease in [T / 2, Duration::from_micros(490_099)] {
@@ -108,7 +111,8 @@ fn a_leader_with_responses_from_a_bare_majority_stays() {
     cluster.assert_led_by(1, 1);
 }
 
-// Without it: late responses to old rounds keep a leader in office whose heartbeats no longer arrive.
+// Without it: late responses to old rounds keep a leader in office whose heartbeats no longer
+// arrive.
 #[test]
 fn only_a_round_started_since_the_last_extension_extends_the_leadership() {
     let mut leader = Node::new(1, 3).leader();
@@ -128,7 +132,8 @@ fn only_a_round_started_since_the_last_extension_extends_the_leadership() {
     assert_eq!(set_for(&actions, Election), Some(QUORUM_WINDOW));
 }
 
-// Without it: a single voter never confirms a round, because it gets no responses, or leads before its vote is on disk.
+// Without it: a single voter never confirms a round, because it gets no responses, or leads before
+// its vote is on disk.
 #[test]
 fn a_single_voter_confirms_each_round_at_once_after_the_persist() {
     let mut node = Node::new(1, 1).part_two();
@@ -143,8 +148,8 @@ fn a_single_voter_confirms_each_round_at_once_after_the_persist() {
     assert_eq!(set_for(&actions, Election), Some(QUORUM_WINDOW));
 }
 
-// The lease is measured from the start of the round. If it were measured from the response, it would outlast the followers' promises not to
-// vote in a slow network.
+// The lease is measured from the start of the round. If it were measured from the response, it
+// would outlast the followers' promises not to vote in a slow network.
 #[test]
 fn the_lease_of_a_partitioned_leader_ends_before_it_steps_down() {
     let mut cluster = Cluster::new(3);

@@ -2,8 +2,8 @@
 
 use crate::common::*;
 
-// Figure 2: "currentTerm … initialized to 0 on first boot", "votedFor … or null if none". Section 5.2: "When servers
-// start up, they begin as followers."
+// Figure 2: "currentTerm … initialized to 0 on first boot", "votedFor … or null if none". Section
+// 5.2: "When servers start up, they begin as followers."
 #[test]
 fn a_new_node_is_a_follower_in_term_0_without_a_vote() {
     for options in both_protocols() {
@@ -49,8 +49,8 @@ fn every_message_has_a_term() {
     assert_eq!(one_of_each(6).map(|message| message.term()), [Term(6); 7]);
 }
 
-// Figure 2: "Reply false if term < currentTerm". Section 5.1: "If a server receives a request with a stale term number,
-// it rejects the request."
+// Figure 2: "Reply false if term < currentTerm". Section 5.1: "If a server receives a request with
+// a stale term number, it rejects the request."
 #[test]
 fn a_message_of_an_older_term_changes_nothing() {
     for mut node in in_each_role(3, 7) {
@@ -74,9 +74,9 @@ fn a_message_of_an_older_term_changes_nothing() {
     }
 }
 
-// Section 5.1: "if one server's current term is smaller than the other's, then it updates its current term to the
-// larger value. If a candidate or leader discovers that its term is out of date, it immediately reverts to follower
-// state."
+// Section 5.1: "if one server's current term is smaller than the other's, then it updates its
+// current term to the larger value. If a candidate or leader discovers that its term is out of
+// date, it immediately reverts to follower state."
 #[test]
 fn a_higher_term_makes_any_node_a_follower_without_a_vote() {
     let plain = Node::with(1, 5, plain());

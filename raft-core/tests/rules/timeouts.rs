@@ -1,5 +1,6 @@
-//! The election timeout. A follower spends it in two parts: in part one, T, it refuses votes because its leader may be
-//! alive; in part two, random in [0, T), it grants them. A candidate's timeout is random in [T, 2T).
+//! The election timeout. A follower spends it in two parts: in part one, T, it refuses votes
+//! because its leader may be alive; in part two, random in [0, T), it grants them. A candidate's
+//! timeout is random in [T, 2T).
 
 use core::time::Duration;
 
@@ -7,8 +8,8 @@ use raft_core::config::Turn;
 
 use crate::common::*;
 
-// Without it: a majority acknowledges the leader, restarts, forgets its promise not to vote, and elects another node while the lease is
-// valid.
+// Without it: a majority acknowledges the leader, restarts, forgets its promise not to vote, and
+// elects another node while the lease is valid.
 #[test]
 fn a_restarted_node_begins_in_part_one() {
     let node = Node::at_term(1, 3, 4);
@@ -41,8 +42,8 @@ fn part_one_ends_without_a_message_and_part_two_with_an_election() {
     assert_eq!(follower.role(), PreCandidate);
 }
 
-// Without it: the promise to a leader ends early and breaks its lease, or a node whose term keeps rising keeps the
-// timeouts of the others from ending.
+// Without it: the promise to a leader ends early and breaks its lease, or a node whose term keeps
+// rising keeps the timeouts of the others from ending.
 #[test]
 fn a_higher_term_does_not_restart_a_followers_timeout() {
     for follower in [Node::new(1, 3).following(2), Node::new(1, 3).part_two()] {
@@ -77,8 +78,9 @@ fn a_candidate_that_learns_a_higher_term_begins_in_part_two() {
     }
 }
 
-// Without it: node 2 has just acknowledged the leader, node 1. Node 1 learns a higher term from node 3 and votes for it at once. Node 3
-// leads within milliseconds, although the work of node 1 should have T - L to stop.
+// Without it: node 2 has just acknowledged the leader, node 1. Node 1 learns a higher term from
+// node 3 and votes for it at once. Node 3 leads within milliseconds, although the work of node 1
+// should have T - L to stop.
 #[test]
 fn a_leader_that_learns_a_higher_term_refuses_votes_for_t() {
     for message in [deny(9), nack(9, 1)] {
@@ -100,7 +102,8 @@ fn a_leader_that_learns_a_higher_term_refuses_votes_for_t() {
     }
 }
 
-// Without it: each lost heartbeat is a new chance for a short timeout, and the shortest of many ends the leadership.
+// Without it: each lost heartbeat is a new chance for a short timeout, and the shortest of many
+// ends the leadership.
 #[test]
 fn a_follower_draws_the_random_part_once_a_term() {
     let mut node = Node::at_term(1, 3, 4);
@@ -151,8 +154,8 @@ fn tenth(timeout: Duration) -> usize {
     ((timeout - T).as_nanos() * 10 / T.as_nanos()) as usize
 }
 
-// Section 5.2: "election timeouts are chosen randomly from a fixed interval". The seeds are fixed, so this test either
-// always passes or always fails.
+// Section 5.2: "election timeouts are chosen randomly from a fixed interval". The seeds are fixed,
+// so this test either always passes or always fails.
 #[test]
 fn timeouts_are_uniform_from_t_to_2t_and_independent() {
     for (role, draw, protocol, part_two) in DRAWS {
@@ -178,7 +181,8 @@ fn timeouts_are_uniform_from_t_to_2t_and_independent() {
             seen.iter().all(|n| (850..1_150).contains(n)),
             "{role}: {seen:?}"
         );
-        // Five nodes whose timeouts begin together: the first is alone in its tenth of T in three of four cases.
+        // Five nodes whose timeouts begin together: the first is alone in its tenth of T in three
+        // of four cases.
         assert!((200..600).contains(&ties), "{role}: {ties} of 2,000");
     }
 }

@@ -1,4 +1,5 @@
-//! Leadership transfer (thesis section 3.10): the leader gives up its lease, then asks the target to campaign.
+//! Leadership transfer (thesis section 3.10): the leader gives up its lease, then asks the target
+//! to campaign.
 
 use TransferRefusal::{AlreadyStarted, LastTerm, NobodyAnswered, NotLeader, UnknownTarget};
 use raft_core::report::TransferRefusal;
@@ -84,8 +85,8 @@ fn a_leader_steps_down_t_after_the_transfer_began() {
     assert_eq!(leader.vote(), Some(1));
 }
 
-// Without it: two targets campaign in the same term and split the votes, or repeated transfers keep the first from
-// ending.
+// Without it: two targets campaign in the same term and split the votes, or repeated transfers keep
+// the first from ending.
 #[test]
 fn a_second_transfer_in_the_same_term_is_refused() {
     let mut leader = Node::new(1, 3).leader();
@@ -156,7 +157,8 @@ fn the_default_target_is_a_voter_that_can_campaign() {
     );
 }
 
-// Without the mark in the request: all voters are in part one, and refuse the target until the transfer is over.
+// Without the mark in the request: all voters are in part one, and refuse the target until the
+// transfer is over.
 #[test]
 fn the_target_campaigns_without_pre_vote_and_wins_votes_in_part_one() {
     let mut target = Node::new(2, 3).following(1);

@@ -3,8 +3,8 @@
 use crate::common::*;
 use RefusalReason::{AlreadyVoted, LeaderAlive, LeaderKnown, Leading, LogBehind, StaleTerm};
 
-// Figure 2, RequestVote: "2. If votedFor is null or candidateId, and candidate's log is at least as up-to-date as
-// receiver's log, grant vote".
+// Figure 2, RequestVote: "2. If votedFor is null or candidateId, and candidate's log is at least as
+// up-to-date as receiver's log, grant vote".
 #[test]
 fn a_vote_depends_on_the_term_the_earlier_vote_and_the_log() {
     // The voter is in term 3, and its log ends with entry 2 of term 2. Node 2 asks.
@@ -39,11 +39,13 @@ fn a_vote_depends_on_the_term_the_earlier_vote_and_the_log() {
     }
 }
 
-// Section 5.4.1: "If the logs have last entries with different terms, then the log with the later term is more
-// up-to-date. If the logs end with the same term, then whichever log is longer is more up-to-date."
+// Section 5.4.1: "If the logs have last entries with different terms, then the log with the later
+// term is more up-to-date. If the logs end with the same term, then whichever log is longer is more
+// up-to-date."
 #[test]
 fn a_node_grants_neither_vote_nor_pre_vote_to_a_log_that_is_behind() {
-    // The end of the voter's log, the end of the candidate's log, and whether the candidate gets the vote.
+    // The end of the voter's log, the end of the candidate's log, and whether the candidate gets
+    // the vote.
     let cases = [
         (log(1, 1), log(1, 1), true),
         (log(1, 1), log(1, 2), true),
@@ -71,8 +73,8 @@ fn a_node_grants_neither_vote_nor_pre_vote_to_a_log_that_is_behind() {
     }
 }
 
-// Without it: a partitioned node returns with a higher term and wins the votes of followers whose leader has a valid
-// lease.
+// Without it: a partitioned node returns with a higher term and wins the votes of followers whose
+// leader has a valid lease.
 #[test]
 fn a_node_with_a_live_leader_refuses_votes_and_keeps_its_term() {
     let follower = Node::at_term(1, 3, 4).following(2);
@@ -87,8 +89,8 @@ fn a_node_with_a_live_leader_refuses_votes_and_keeps_its_term() {
     }
 }
 
-// Without it: a node that did not vote in a term, but followed its leader, helps to elect a second leader of the same
-// term.
+// Without it: a node that did not vote in a term, but followed its leader, helps to elect a second
+// leader of the same term.
 #[test]
 fn a_node_that_knew_a_leader_votes_for_another_node_only_in_a_later_term() {
     let follower = Node::new(1, 5).following(2);
@@ -106,7 +108,8 @@ fn a_node_that_knew_a_leader_votes_for_another_node_only_in_a_later_term() {
     }
 }
 
-// Without it: the voter's own timeout, half spent, interrupts the candidate that has just got its vote.
+// Without it: the voter's own timeout, half spent, interrupts the candidate that has just got its
+// vote.
 #[test]
 fn a_granted_vote_restarts_the_election_timeout_in_any_role() {
     let plain = Node::with(1, 3, plain());
@@ -134,8 +137,9 @@ fn a_granted_vote_restarts_the_election_timeout_in_any_role() {
     }
 }
 
-// Without the second grant: a lost response can make an election fail. Without the rest: a candidate that never wins keeps its voters from
-// campaigning by repeating its request, and each request costs a disk sync.
+// Without the second grant: a lost response can make an election fail. Without the rest: a
+// candidate that never wins keeps its voters from campaigning by repeating its request, and each
+// request costs a disk sync.
 #[test]
 fn a_repeated_request_gets_the_vote_again_and_changes_nothing() {
     let mut voter = Node::new(1, 3).part_two();
@@ -149,7 +153,8 @@ fn a_repeated_request_gets_the_vote_again_and_changes_nothing() {
     }
 }
 
-// Without it: a node with a short log asks again and again. It never wins, and the timeouts of the others never end.
+// Without it: a node with a short log asks again and again. It never wins, and the timeouts of the
+// others never end.
 #[test]
 fn a_refused_vote_does_not_restart_the_election_timeout() {
     for options in both_protocols() {
@@ -163,8 +168,8 @@ fn a_refused_vote_does_not_restart_the_election_timeout() {
     }
 }
 
-// Without it: the leader of term 5 steps down, forgets that it voted for itself, and helps to elect a second leader of
-// term 5.
+// Without it: the leader of term 5 steps down, forgets that it voted for itself, and helps to elect
+// a second leader of term 5.
 #[test]
 fn a_node_that_stops_leading_or_campaigning_keeps_its_vote() {
     let mut leader = Node::at_term(1, 3, 4).leader();
@@ -182,7 +187,8 @@ fn a_node_that_stops_leading_or_campaigning_keeps_its_vote() {
     }
 }
 
-// Without it: the leader of term 5 restarts and wins term 6 at once, while another leader may have a valid lease.
+// Without it: the leader of term 5 restarts and wins term 6 at once, while another leader may have
+// a valid lease.
 #[test]
 fn the_winner_of_an_earlier_vote_is_refused_in_part_one() {
     let mut voter = Node::at_term(1, 3, 4).part_two();
@@ -193,8 +199,8 @@ fn the_winner_of_an_earlier_vote_is_refused_in_part_one() {
     assert_eq!(refused(&actions), Some(LeaderAlive));
 }
 
-// The first heartbeat of the leader overtook its vote request. Without the rule: the node forgets the rounds of its
-// leader, and a replayed heartbeat of this term restarts its timeout.
+// The first heartbeat of the leader overtook its vote request. Without the rule: the node forgets
+// the rounds of its leader, and a replayed heartbeat of this term restarts its timeout.
 #[test]
 fn a_late_vote_request_of_the_leader_is_granted_and_keeps_its_rounds() {
     let mut follower = Node::new(1, 3).following(2).part_two();

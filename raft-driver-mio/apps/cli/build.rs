@@ -1,4 +1,5 @@
-//! Stops a build for Windows with one clear message, instead of an error for each call that only Unix has.
+//! Stops a build for Windows with one clear message, instead of an error for each call that only
+//! Unix has.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

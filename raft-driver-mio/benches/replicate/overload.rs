@@ -1,4 +1,5 @@
-//! Clients that arrive at a fixed rate, time out and retry. Clients that wait for each result can never cause an overload.
+//! Clients that arrive at a fixed rate, time out and retry. Clients that wait for each result can
+//! never cause an overload.
 
 use std::iter::Cycle;
 use std::net::UdpSocket;
@@ -140,7 +141,8 @@ pub(super) fn measure(directory: &Path) {
     service.offer(CAPACITY / 2, 3);
     service.recover("a command of 3 s");
 
-    // With the default timing, an election can end before any client has timed out. So it must wait for the second voter.
+    // With the default timing, an election can end before any client has timed out. So it must wait
+    // for the second voter.
     service = Service::start(&directory.join("failover"), 3);
     service.members[1].isolate(true).expect("a running member");
     service.members[2].abort();

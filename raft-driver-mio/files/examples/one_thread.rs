@@ -1,7 +1,9 @@
-//! Three complete members on one thread, without a runtime: `cargo run -p raft-files --example one_thread`.
+//! Three complete members on one thread, without a runtime:
+//! `cargo run -p raft-files --example one_thread`.
 //!
-//! The files are real, but the network is a queue and the clock skips every wait. The queue takes no time and connects fixed members, so
-//! it needs no addresses, timeouts or priorities. The example `tokio` has those.
+//! The files are real, but the network is a queue and the clock skips every wait. The queue takes
+//! no time and connects fixed members, so it needs no addresses, timeouts or priorities. The
+//! example `tokio` has those.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -69,7 +71,8 @@ fn serve(
         match member.next(&now) {
             Output::Send { to, packet } => network.push_back((to, Input::Packet { from, packet })),
             Output::Link(LinkOrder::Connect(peer, channel)) => {
-                // Grant send credit. The grant arrives after the earlier packets have left the queue.
+                // Grant send credit. The grant arrives after the earlier packets have left the
+                // queue.
                 let event = LinkEvent::Room(channel, 1 << 20);
                 network.push_back((from, Input::Link { peer, event }));
             }
@@ -82,7 +85,8 @@ fn serve(
             }),
             Output::Run(job) => _ = member.run(job),
             Output::Link(LinkOrder::Peers(_)) | Output::Publish(_) | Output::Notice(_) => {}
-            // Drop the member now. This program never asks for a stop, so even `Ok` is an error here.
+            // Drop the member now. This program never asks for a stop, so even `Ok` is an error
+            // here.
             Output::Stop(result) => {
                 return Err(format!("the member has stopped: {result:?}").into());
             }

@@ -1,10 +1,11 @@
 //! Finds the file that a new backup replaces, and keeps it if it must not be lost.
 //!
-//! After a total loss, empty nodes bootstrap a new cluster by themselves, and the next scheduled backup would overwrite the only copy of the
-//! data. Refusing would stop all backups after a real restore, which also makes a new cluster. So the previous file gets another name.
+//! After a total loss, empty nodes bootstrap a new cluster by themselves, and the next scheduled
+//! backup would overwrite the only copy of the data. Refusing would stop all backups after a real
+//! restore, which also makes a new cluster. So the previous file gets another name.
 //!
-//! Likewise, the next backup after a mistaken deletion would overwrite the only copy of the deleted data. But a state may shrink regularly,
-//! so the number of those files has a limit.
+//! Likewise, the next backup after a mistaken deletion would overwrite the only copy of the deleted
+//! data. But a state may shrink regularly, so the number of those files has a limit.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -35,8 +36,9 @@ fn is_much_smaller(length: u64, than: u64) -> bool {
     length < than.div_ceil(2)
 }
 
-/// Gives the file at `path` the name `PATH.kept-N` if it may be from another cluster than the `new` backup, or else `PATH.larger-N` if
-/// that is much smaller. `cluster_of` reads the cluster id of a file. `folder` contains `path`.
+/// Gives the file at `path` the name `PATH.kept-N` if it may be from another cluster than the `new`
+/// backup, or else `PATH.larger-N` if that is much smaller. `cluster_of` reads the cluster id of a
+/// file. `folder` contains `path`.
 ///
 /// # Errors
 ///
@@ -63,7 +65,8 @@ pub fn keep_if_needed(
     loop {
         number += 1;
         let kept = numbered(path, kind, number);
-        // A link overwrites nothing, and leaves the file in its place until the new one replaces it.
+        // A link overwrites nothing, and leaves the file in its place until the new one replaces
+        // it.
         match fs::hard_link(path, &kept) {
             Ok(()) => {}
             Err(_) if kept.symlink_metadata().is_ok() => continue,
@@ -81,8 +84,9 @@ fn numbered(path: &Path, kind: &str, number: u64) -> PathBuf {
     name.into()
 }
 
-/// Deletes the oldest file `PATH.larger-N` if all names are taken. It prefers one that is not much larger than the `length` of the file to
-/// keep, so that the small backups after a mistaken deletion replace each other, and not the one from before it.
+/// Deletes the oldest file `PATH.larger-N` if all names are taken. It prefers one that is not much
+/// larger than the `length` of the file to keep, so that the small backups after a mistaken
+/// deletion replace each other, and not the one from before it.
 fn make_room(path: &Path, length: u64) -> io::Result<()> {
     let mut files = Vec::new();
     for name in (1..=MAX_LARGER).map(|number| numbered(path, "larger", number)) {
@@ -102,8 +106,8 @@ fn make_room(path: &Path, length: u64) -> io::Result<()> {
         .map_or(Ok(()), |(.., name)| fs::remove_file(name))
 }
 
-/// The file that `path` names, which need not exist yet. A rename would replace a symbolic link itself, although it may point to the disk
-/// that is meant for backups.
+/// The file that `path` names, which need not exist yet. A rename would replace a symbolic link
+/// itself, although it may point to the disk that is meant for backups.
 ///
 /// # Errors
 ///

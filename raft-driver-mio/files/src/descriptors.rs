@@ -1,7 +1,8 @@
 //! Keeps a member running while its process, or the whole host, has no free file descriptors.
 //!
-//! A vote and a new log segment each open a file, and a member that cannot write them must stop. So a data directory holds some
-//! descriptors in reserve. If those are used up too, a call waits, which the member handles like any other slow disk.
+//! A vote and a new log segment each open a file, and a member that cannot write them must stop. So
+//! a data directory holds some descriptors in reserve. If those are used up too, a call waits,
+//! which the member handles like any other slow disk.
 
 use std::fs::File;
 use std::io;
@@ -12,13 +13,15 @@ use std::time::Duration;
 
 use crate::system::{RESERVED, is_shortage};
 
-/// How often to try again while the process has no free descriptor. The kernel does not say when one is closed.
+/// How often to try again while the process has no free descriptor. The kernel does not say when
+/// one is closed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
 pub(crate) struct Reserve {
     directory: PathBuf,
-    /// Each is opened by itself, because closing a duplicate would not count against the host's limit. `None` once it is closed.
+    /// Each is opened by itself, because closing a duplicate would not count against the host's
+    /// limit. `None` once it is closed.
     files: Mutex<Option<Vec<File>>>,
     may_wait: AtomicBool,
 }
@@ -37,7 +40,8 @@ impl Reserve {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Repeats `call` until it has found a descriptor, or must not wait. Drop the [`Refill`] after that descriptor.
+    /// Repeats `call` until it has found a descriptor, or must not wait. Drop the [`Refill`] after
+    /// that descriptor.
     pub(crate) fn open<T>(
         self: &Arc<Self>,
         mut call: impl FnMut() -> io::Result<T>,
@@ -73,7 +77,8 @@ impl Reserve {
     }
 }
 
-/// Returns a closed file's descriptor to the reserve, before whatever has caused the shortage takes that one too.
+/// Returns a closed file's descriptor to the reserve, before whatever has caused the shortage takes
+/// that one too.
 #[derive(Debug)]
 pub(crate) struct Refill(Arc<Reserve>);
 

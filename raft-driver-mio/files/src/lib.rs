@@ -1,7 +1,7 @@
 //! File I/O for a Raft member that runs in your own event loop or runtime.
 //!
-//! This crate is for authors of drivers. To replicate an application, implement one of these traits, and run it with
-//! `raft_driver_mio::replicate`, which includes this crate:
+//! This crate is for authors of drivers. To replicate an application, implement one of these
+//! traits, and run it with `raft_driver_mio::replicate`, which includes this crate:
 //!
 //! | your state is | implement, from `raft-replica` |
 //! |---|---|
@@ -11,8 +11,9 @@
 //!
 //! # For authors of drivers
 //!
-//! [`StateDir`] locks a data directory and implements [`Dir`], the trait through which a [`raft_replica`] member reads and writes its
-//! files. The member decides what to write and when to sync; this crate only makes the system calls.
+//! [`StateDir`] locks a data directory and implements [`Dir`], the trait through which a
+//! [`raft_replica`] member reads and writes its files. The member decides what to write and when to
+//! sync; this crate only makes the system calls.
 //!
 //! ```
 //! use std::time::Duration;
@@ -46,8 +47,9 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Your loop then passes packets to [`Inline::handle`](raft_replica::member::Inline::handle), and executes the outputs of
-//! [`Inline::next`](raft_replica::member::Inline::next). The examples `tokio` and `one_thread` are complete programs.
+//! Your loop then passes packets to [`Inline::handle`](raft_replica::member::Inline::handle), and
+//! executes the outputs of [`Inline::next`](raft_replica::member::Inline::next). The examples
+//! `tokio` and `one_thread` are complete programs.
 
 pub mod backups;
 mod descriptors;
@@ -71,11 +73,13 @@ pub use read_only::ReadOnlyDir;
 
 /// A locked data directory.
 ///
-/// The lock keeps other processes out until this value is dropped or [closed](StateDir::close), or the process exits. Files are created
-/// with mode 0600, and directories with mode 0700. If root creates them, they go to the [`Owner`] of the state file. On Windows, they
-/// inherit the access control list of their folder instead.
+/// The lock keeps other processes out until this value is dropped or [closed](StateDir::close), or
+/// the process exits. Files are created with mode 0600, and directories with mode 0700. If root
+/// creates them, they go to the [`Owner`] of the state file. On Windows, they inherit the access
+/// control list of their folder instead.
 ///
-/// It keeps a few file descriptors in reserve. If the process runs out of them all the same, a call blocks until one is free.
+/// It keeps a few file descriptors in reserve. If the process runs out of them all the same, a call
+/// blocks until one is free.
 #[doc(alias = "DataDir")]
 #[derive(Debug)]
 pub struct StateDir {
@@ -101,7 +105,8 @@ impl StateDir {
     ///
     /// # Errors
     ///
-    /// As for [`create`](StateDir::create). If there is no state, returns [`StoreError::Absent`] without creating a lock file.
+    /// As for [`create`](StateDir::create). If there is no state, returns [`StoreError::Absent`]
+    /// without creating a lock file.
     pub fn open(path: &Path) -> Result<Arc<StateDir>, StoreError> {
         let state = path.join("state");
         if !is_file(&state)? {
@@ -136,12 +141,14 @@ impl StateDir {
         self.owner
     }
 
-    /// From now on, a call fails instead of waiting for a free file descriptor. Call this when the member is told to stop.
+    /// From now on, a call fails instead of waiting for a free file descriptor. Call this when the
+    /// member is told to stop.
     pub fn stop_waiting(&self) {
         self.descriptors.stop_waiting();
     }
 
-    /// Releases the lock. After this, a thread that is still writing a snapshot can neither open nor rename a file.
+    /// Releases the lock. After this, a thread that is still writing a snapshot can neither open
+    /// nor rename a file.
     pub fn close(&self) {
         self.descriptors.close();
         if let Some(lock) = self
@@ -150,7 +157,8 @@ impl StateDir {
             .unwrap_or_else(PoisonError::into_inner)
             .take()
         {
-            // Unlock explicitly: a child process between fork and exec shares the open file, and would keep the lock held.
+            // Unlock explicitly: a child process between fork and exec shares the open file, and
+            // would keep the lock held.
             let _ = lock.unlock();
         }
     }
@@ -189,7 +197,8 @@ impl Dir for StateDir {
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
         self.open_file(name, |path| match system::open(&options(), path) {
-            // A state file or a snapshot from a backup may be read-only, and is never written in place.
+            // A state file or a snapshot from a backup may be read-only, and is never written in
+            // place.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => fs::File::open(path),
             opened => opened,
         })
@@ -354,7 +363,8 @@ fn create_with_parents(
     sync(parent).map_err(failed("sync directory", parent))
 }
 
-/// Whether `path` is a regular file or a link to one. Any other file type is an error, because opening a FIFO would block forever.
+/// Whether `path` is a regular file or a link to one. Any other file type is an error, because
+/// opening a FIFO would block forever.
 fn is_file(path: &Path) -> Result<bool, StoreError> {
     let not_a_file = |kind| StoreError::NotAFile(path.to_owned(), kind);
     match (path.metadata(), path.symlink_metadata()) {
@@ -369,7 +379,8 @@ fn is_file(path: &Path) -> Result<bool, StoreError> {
     }
 }
 
-/// The syncs of files and directories are tested at the system call level, by `operator::syncs` and `exec::hung` of the binary.
+/// The syncs of files and directories are tested at the system call level, by `operator::syncs` and
+/// `exec::hung` of the binary.
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,8 +10,9 @@ use raft_replica::files::{Dir, File, StoreError};
 use super::system::{self, open_read_only};
 use super::{OpenFile, empty_if_missing, failed, is_file};
 
-/// The data directory of a stopped member, for [`verify`](raft_replica::member::verify). It needs no permission to write, and rejects
-/// every change. No member can start in the directory until this value is dropped.
+/// The data directory of a stopped member, for [`verify`](raft_replica::member::verify). It needs
+/// no permission to write, and rejects every change. No member can start in the directory until
+/// this value is dropped.
 #[derive(Debug)]
 pub struct ReadOnlyDir {
     path: PathBuf,

@@ -1,4 +1,5 @@
-//! Runs the binaries in `examples/`. `cargo test -p raft-files` builds them, but not with a filter or `--test`.
+//! Runs the binaries in `examples/`. `cargo test -p raft-files` builds them, but not with a filter
+//! or `--test`.
 
 mod conformance;
 mod descriptors;
@@ -119,7 +120,8 @@ fn tokio_members_are_killed_restarted_and_replaced() {
         leader.take_if(|_| count == 20);
     }
 
-    // Snapshots have replaced the start of the log. The first read on a lagging member waits until it has caught up.
+    // Snapshots have replaced the start of the log. The first read on a lagging member waits until
+    // it has caught up.
     let dir = folder.path().join(format!("tokio-{}", members[0].id));
     assert!(dir.join("snapshots").read_dir().unwrap().count() > 0);
     assert!(!dir.join("log/0000000001").exists());

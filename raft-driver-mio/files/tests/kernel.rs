@@ -1,4 +1,5 @@
-//! Real files against what a kernel may do: transfer only some of the bytes, interrupt a call, or fail it.
+//! Real files against what a kernel may do: transfer only some of the bytes, interrupt a call, or
+//! fail it.
 //!
 //! The simulator replaces this crate, so it cannot notice a result that is dropped here.
 #![cfg(target_os = "linux")]
@@ -22,7 +23,8 @@ use rustix::io::Errno;
 const OPERATION: &str = "KERNEL_TEST_OPERATION";
 const CONTENT: &[u8] = &[7; 20_000];
 
-/// Each operation, the path that it uses, and its system calls. With `?`, strace accepts a call that this architecture lacks.
+/// Each operation, the path that it uses, and its system calls. With `?`, strace accepts a call
+/// that this architecture lacks.
 const CALLS: [(&str, &str, &str); 16] = [
     ("lock", "lock", "flock"),
     ("open", "file", "?open,openat"),
@@ -42,7 +44,8 @@ const CALLS: [(&str, &str, &str); 16] = [
     ("allocate", "file", "fallocate"),
 ];
 
-/// The operations that wait for a disk, and whose failure stops a member. It repeats an interrupted read itself.
+/// The operations that wait for a disk, and whose failure stops a member. It repeats an interrupted
+/// read itself.
 const REPEATED: [&str; 8] = [
     "free",
     "allocate",
@@ -77,7 +80,8 @@ fn perform(operation: &str) -> io::Result<()> {
     }
 }
 
-/// Faults apply to a whole process, so each test runs itself in another one. In that, this performs the operation and returns true.
+/// Faults apply to a whole process, so each test runs itself in another one. In that, this performs
+/// the operation and returns true.
 fn is_child() -> bool {
     let Ok(operation) = env::var(OPERATION) else {
         return false;
@@ -193,7 +197,8 @@ fn each_failed_call_is_reported_and_an_interrupted_write_is_repeated() {
             let is_right = match error {
                 Errno::INTR if REPEATED.contains(&operation) => is_repeated,
                 Errno::INTR => is_repeated || outcome.is(error),
-                // A sync must not be repeated, because the second one may succeed although the data is lost.
+                // A sync must not be repeated, because the second one may succeed although the data
+                // is lost.
                 _ => outcome.is(error),
             };
             assert!(is_right, "{operation}, {error}: {outcome:?}");
@@ -201,7 +206,8 @@ fn each_failed_call_is_reported_and_an_interrupted_write_is_repeated() {
     }
 }
 
-/// Its files interrupt every other read, and return only a few bytes for the rest. strace cannot shorten a read.
+/// Its files interrupt every other read, and return only a few bytes for the rest. strace cannot
+/// shorten a read.
 #[derive(Debug)]
 struct ShortReads(Arc<StateDir>);
 

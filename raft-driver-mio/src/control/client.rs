@@ -15,7 +15,8 @@ use crate::system::{self, ControlClient, connect_control, place, unless_closed};
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 /// Stands in for a timeout that would overflow an `Instant`.
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
-/// Sends a request to the node that uses `state_dir`, and returns its successful response. Waits for at most [`TIMEOUT`].
+/// Sends a request to the node that uses `state_dir`, and returns its successful response. Waits
+/// for at most [`TIMEOUT`].
 ///
 /// # Errors
 ///
@@ -61,14 +62,16 @@ pub fn status(state_dir: &Path) -> Result<Status, AskError> {
 }
 
 /// Like [`status`], with a custom timeout.
-// Only a program that calls an inline function compiles it, and here that includes the large decoder of the status.
+// Only a program that calls an inline function compiles it, and here that includes the large
+// decoder of the status.
 #[inline]
 pub fn status_within(state_dir: &Path, timeout: Duration) -> Result<Status, AskError> {
     let response = ask_within(state_dir, &Request::Status, timeout)?;
     Status::deserialize(&response).map_err(|_| AskError::Incomprehensible)
 }
 
-/// Subscribes to the node that uses `state_dir`. It sends its status immediately, and again after each change.
+/// Subscribes to the node that uses `state_dir`. It sends its status immediately, and again after
+/// each change.
 ///
 /// # Errors
 ///
@@ -82,7 +85,8 @@ pub fn watch_within(state_dir: &Path, timeout: Duration) -> Result<Watch, AskErr
     Watch::open(state_dir, &Request::Watch, timeout)
 }
 
-/// A stream of a node's status changes. It may skip intermediate states, but always delivers the latest one.
+/// A stream of a node's status changes. It may skip intermediate states, but always delivers the
+/// latest one.
 #[derive(Debug)]
 pub struct Watch {
     path: PathBuf,
@@ -174,7 +178,8 @@ fn deadline_after(time: Duration) -> Instant {
     now.checked_add(time).unwrap_or(now + FOREVER)
 }
 
-/// The time until the deadline, as a socket's timeout. Zero would mean no timeout, so it is an error.
+/// The time until the deadline, as a socket's timeout. Zero would mean no timeout, so it is an
+/// error.
 fn left(until: Instant) -> io::Result<Option<Duration>> {
     match until.saturating_duration_since(Instant::now()) {
         Duration::ZERO => Err(ErrorKind::TimedOut.into()),

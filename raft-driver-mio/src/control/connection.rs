@@ -161,7 +161,8 @@ impl Client {
         })
     }
 
-    /// Sends the status to a watching client, if it has changed and the previous one has been written.
+    /// Sends the status to a watching client, if it has changed and the previous one has been
+    /// written.
     pub(super) fn send_status(&mut self, latest: &Status) {
         let State::Watching(last_sent) = &mut self.state else {
             return;

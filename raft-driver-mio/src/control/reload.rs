@@ -1,4 +1,5 @@
-//! Passes a reload request from the control socket to a thread of the application. The node's event loop must not read files.
+//! Passes a reload request from the control socket to a thread of the application. The node's event
+//! loop must not read files.
 
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 
@@ -16,7 +17,8 @@ const MAX_PENDING: usize = 8;
 pub struct ReloadRequest(SyncSender<String>);
 
 impl Handle {
-    /// Accepts [reload requests](super::Request::Reload), which the node rejects until this is called.
+    /// Accepts [reload requests](super::Request::Reload), which the node rejects until this is
+    /// called.
     pub fn reload_requests(&self) -> Receiver<ReloadRequest> {
         let (sender, requests) = sync_channel(MAX_PENDING);
         // If the node has stopped, the receiver is disconnected.
@@ -24,7 +26,8 @@ impl Handle {
         requests
     }
 
-    /// Sends the response to the client that made the request. It is an object with `"ok": true`, or with `"ok": false` and an `error`.
+    /// Sends the response to the client that made the request. It is an object with `"ok": true`,
+    /// or with `"ok": false` and an `error`.
     pub fn respond_to_reload(&self, request: ReloadRequest, response: &Value) {
         // The client may have left, and the node may have stopped.
         let _ = request.0.try_send(response.to_string());

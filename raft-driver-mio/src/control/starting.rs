@@ -9,7 +9,8 @@ use raft_files::StateDir;
 use super::{Control, Response};
 use crate::settings::Settings;
 
-/// Tells every client what a node is waiting for. Drop it before the node starts, because it holds the data directory's lock.
+/// Tells every client what a node is waiting for. Drop it before the node starts, because it holds
+/// the data directory's lock.
 pub struct Starting {
     control: Control,
     poll: Poll,

@@ -1,9 +1,10 @@
 //! Replaces a leader whose process has died, without waiting for its lease to expire.
 //!
 //! A dead process holds no lease. So each leader keeps a *prepared transfer*, an encrypted
-//! `TimeoutNow` for its successor, in a [`file`](mod@file). Another process, its [`sender`], sends it
-//! after the leader's exit. The transfer overrides the lease, so the invariant is that **it leaves
-//! the file only after the kernel has confirmed the exit of the process that has prepared it**.
+//! `TimeoutNow` for its successor, in a [`file`](mod@file). Another process, its [`sender`], sends
+//! it after the leader's exit. The transfer overrides the lease, so the invariant is that **it
+//! leaves the file only after the kernel has confirmed the exit of the process that has prepared
+//! it**.
 
 #[cfg(target_os = "linux")]
 mod child;
@@ -45,7 +46,8 @@ pub use sender::TransferSender;
 ///
 /// # Errors
 ///
-/// The child process could not be started. Nodes work without it, so you may log the error and go on.
+/// The child process could not be started. Nodes work without it, so you may log the error and go
+/// on.
 pub fn enable_fast_failover() -> Result<(), FailoverError> {
     #[cfg(target_os = "linux")]
     {

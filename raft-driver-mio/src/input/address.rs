@@ -5,8 +5,8 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 use crate::PeerAddress;
 
-/// An address to listen on. The name of its interface is looked up only when needed, because the interface may appear later, or belong to
-/// another host that shares the configuration.
+/// An address to listen on. The name of its interface is looked up only when needed, because the
+/// interface may appear later, or belong to another host that shares the configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Listen {
     address: SocketAddr,
@@ -48,7 +48,8 @@ impl Listen {
         (host, self.port()).to_socket_addrs().ok()?.next()
     }
 
-    /// Like [`resolve`](Listen::resolve), but without a scope id if the interface does not exist. That can be validated, but not bound.
+    /// Like [`resolve`](Listen::resolve), but without a scope id if the interface does not exist.
+    /// That can be validated, but not bound.
     pub fn socket_address(&self) -> SocketAddr {
         self.resolve().unwrap_or(self.address)
     }
@@ -78,7 +79,8 @@ pub fn listen(text: &str) -> Result<Listen, String> {
     })
 }
 
-/// Removes a prefix such as `udp://`, in any letter case. `None` if the text does not begin with it.
+/// Removes a prefix such as `udp://`, in any letter case. `None` if the text does not begin with
+/// it.
 pub fn without_prefix<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     let (start, rest) = text.split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then_some(rest)

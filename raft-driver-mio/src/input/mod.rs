@@ -1,5 +1,6 @@
-//! The [`Values`] and parsers of [`Settings::from_env`](crate::Settings::from_env), for an application that also reads a command line or a
-//! file. They tolerate the variations that people and editors produce. Each error is a sentence with the cause and the remedy.
+//! The [`Values`] and parsers of [`Settings::from_env`](crate::Settings::from_env), for an
+//! application that also reads a command line or a file. They tolerate the variations that people
+//! and editors produce. Each error is a sentence with the cause and the remedy.
 
 pub mod address;
 pub mod path;
@@ -21,7 +22,8 @@ pub fn switch(text: &str) -> Result<bool, String> {
     }
 }
 
-/// Parses a value, ignoring surrounding whitespace. An environment file with CRLF line endings leaves a CR in each value.
+/// Parses a value, ignoring surrounding whitespace. An environment file with CRLF line endings
+/// leaves a CR in each value.
 pub fn trimmed<T: std::str::FromStr>(text: &str) -> Result<T, T::Err> {
     text.trim().parse()
 }

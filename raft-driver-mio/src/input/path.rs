@@ -1,4 +1,5 @@
-//! Expands `~` and `$NAME` in paths, because no shell does so in a configuration file or in `--state-dir=~/raft`.
+//! Expands `~` and `$NAME` in paths, because no shell does so in a configuration file or in
+//! `--state-dir=~/raft`.
 
 use std::env::{self, VarError};
 use std::path::{Path, PathBuf};
@@ -16,8 +17,9 @@ pub fn expand(path: &Path) -> Result<PathBuf, String> {
     Ok(expanded.map_err(unset)?.as_ref().into())
 }
 
-/// Expands the path of a data directory. A wrong path there would open an empty directory instead of failing, so a name that exists is
-/// taken literally, and a doubtful one that does not exist is refused.
+/// Expands the path of a data directory. A wrong path there would open an empty directory instead
+/// of failing, so a name that exists is taken literally, and a doubtful one that does not exist is
+/// refused.
 pub fn data_directory(path: &Path) -> Result<PathBuf, String> {
     let Some(text) = path.to_str() else {
         return Ok(path.to_owned());
@@ -44,7 +46,8 @@ pub fn data_directory(path: &Path) -> Result<PathBuf, String> {
             _ => substitute(name)?,
         };
     }
-    // Docker's `--env-file` keeps quotes and spaces, and a file with CRLF line endings leaves a CR in each variable.
+    // Docker's `--env-file` keeps quotes and spaces, and a file with CRLF line endings leaves a CR
+    // in each variable.
     let is_stray = |c: char| c == '"' || c == '\'' || c.is_whitespace();
     if (dir.trim_matches(is_stray) != dir || dir.contains('\r')) && !exists(&dir) {
         return Err(format!(

@@ -16,7 +16,8 @@ pub fn this_host() -> String {
     crate::system::host_name()
 }
 
-/// The id of this node: the given one, or else that of its host. With automatic scaling, an unlisted host is added to the peers.
+/// The id of this node: the given one, or else that of its host. With automatic scaling, an
+/// unlisted host is added to the peers.
 pub fn identify(peers: &mut Vec<Peer>, given: Option<u64>, scales: bool) -> Option<NodeId> {
     if scales {
         let next = next_in_series(peers, &this_host());
@@ -46,7 +47,8 @@ pub fn check_distinct(peers: &[Peer]) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether `HOST:PORT` refers to this host. Either name may have additional labels, so the pod `raft-0` matches `raft-0.raft:7400`.
+/// Whether `HOST:PORT` refers to this host. Either name may have additional labels, so the pod
+/// `raft-0` matches `raft-0.raft:7400`.
 pub fn is_at(address: &str, host: &str) -> bool {
     let name = address.rsplit_once(':').map_or(address, |(name, _)| name);
     let mut labels = name.split('.').zip(host.split('.'));
@@ -64,8 +66,9 @@ fn own_id(peers: &[Peer], host: &str) -> Option<NodeId> {
     }
 }
 
-/// The entry of an unlisted host whose name continues those of the peers. If each peer `N` is at `raft-N.raft:7400`, the host `raft-3` is
-/// node 3 at `raft-3.raft:7400`. So all replicas of a service can share their options.
+/// The entry of an unlisted host whose name continues those of the peers. If each peer `N` is at
+/// `raft-N.raft:7400`, the host `raft-3` is node 3 at `raft-3.raft:7400`. So all replicas of a
+/// service can share their options.
 fn next_in_series(peers: &[Peer], host: &str) -> Option<Peer> {
     let label = host.split('.').next()?.to_ascii_lowercase();
     let stem = label.trim_end_matches(|c: char| c.is_ascii_digit());

@@ -27,7 +27,8 @@ pub(crate) fn flag(field: &mut bool, text: &OsStr) -> Parsed {
     switch(&text.to_string_lossy()).map(|value| *field = value)
 }
 
-/// A path is expanded only when it is needed, because its variables may be set only where the node runs.
+/// A path is expanded only when it is needed, because its variables may be set only where the node
+/// runs.
 pub(crate) fn unexpanded(field: &mut Option<PathBuf>, text: &OsStr) -> Parsed {
     let path = (!text.is_empty()).then(|| PathBuf::from(text));
     *field = Some(path.ok_or("the path is empty: give one, or leave the setting out")?);
@@ -61,8 +62,8 @@ fn expand(setting: Setting, given: &Path) -> Result<PathBuf, SettingsError> {
 }
 
 impl Values {
-    /// Finds this node among the peers, expands the paths, reads the key file, and adds the defaults. [`Settings::validate`] checks whether
-    /// the values contradict each other.
+    /// Finds this node among the peers, expands the paths, reads the key file, and adds the
+    /// defaults. [`Settings::validate`] checks whether the values contradict each other.
     ///
     /// # Errors
     ///
@@ -114,7 +115,8 @@ impl Values {
         }))
     }
 
-    /// The address on which node `id`, which is this one, listens: the given one, or else its address among these peers.
+    /// The address on which node `id`, which is this one, listens: the given one, or else its
+    /// address among these peers.
     ///
     /// # Errors
     ///

@@ -1,6 +1,8 @@
-//! Waits for membership changes on behalf of the application. The member takes the steps of a [`ChangePlan`]; this only supplies the time.
+//! Waits for membership changes on behalf of the application. The member takes the steps of a
+//! [`ChangePlan`]; this only supplies the time.
 //!
-//! Changes run one at a time, in the order of their calls, because a later one may depend on an earlier one.
+//! Changes run one at a time, in the order of their calls, because a later one may depend on an
+//! earlier one.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, sync_channel};

@@ -57,7 +57,8 @@ impl Lanes {
         for (lane, name) in lanes.into_iter().filter(|_| state.is_some()) {
             let mut disk = disk.split_off(lane);
             let requests = requests.clone();
-            // After a sync, the log's thread sends the acknowledgement itself, which saves a wakeup.
+            // After a sync, the log's thread sends the acknowledgement itself, which saves a
+            // wakeup.
             let turn = if lane == Lane::Log {
                 Turn::CurrentThread
             } else {
@@ -71,8 +72,8 @@ impl Lanes {
             if let (Lane::Image, Some(state), Some(thread)) = (lane, &state, worker.sender()) {
                 state.clone_on(thread);
             }
-            // Writing a large snapshot must not delay shutdown. Detaching is safe, because the file cannot be renamed into place once the
-            // directory is closed.
+            // Writing a large snapshot must not delay shutdown. Detaching is safe, because the file
+            // cannot be renamed into place once the directory is closed.
             workers.push((
                 lane,
                 if lane == Lane::Image {

@@ -1,4 +1,5 @@
-//! Moves datagrams between the socket and the endpoint, and host names between the endpoint and the resolver.
+//! Moves datagrams between the socket and the endpoint, and host names between the endpoint and the
+//! resolver.
 
 #[cfg(all(test, feature = "replication"))]
 mod tests;
@@ -24,7 +25,8 @@ use crate::error::ReplaceError;
 
 /// How many bytes one turn reads from the socket. Reading more would delay the timers.
 const MAX_BYTES_PER_TURN: usize = 256 << 10;
-/// The fixed cost of a datagram, in bytes, which is charged against the limit in addition to its length.
+/// The fixed cost of a datagram, in bytes, which is charged against the limit in addition to its
+/// length.
 const DATAGRAM_COST: usize = 1 << 10;
 
 /// The bound sockets of a node.
@@ -97,7 +99,8 @@ impl Network {
                 return Some(event);
             }
         }
-        // Stream data has a budget of its own, because it may have been buffered during earlier turns.
+        // Stream data has a budget of its own, because it may have been buffered during earlier
+        // turns.
         if reads_streams
             && self.taken < 2 * MAX_BYTES_PER_TURN
             && let Some(event) = self.endpoint.read(now())
@@ -139,7 +142,8 @@ impl Network {
         }
     }
 
-    /// Validates new addresses. `keeps_peers` is set for a node without a log, whose set of peers cannot change.
+    /// Validates new addresses. `keeps_peers` is set for a node without a log, whose set of peers
+    /// cannot change.
     pub(crate) fn check_addresses(
         &self,
         peers: &[(NodeId, PeerAddress)],

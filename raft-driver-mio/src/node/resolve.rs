@@ -1,4 +1,5 @@
-//! Resolves host names. The system resolver can block for a long time, so each lookup runs on its own thread.
+//! Resolves host names. The system resolver can block for a long time, so each lookup runs on its
+//! own thread.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -53,8 +54,8 @@ impl Resolver {
     }
 }
 
-/// A socket on a link-local address sends only through its own interface. The interface in a peer's address may be that of another host,
-/// because all members share the addresses in the log.
+/// A socket on a link-local address sends only through its own interface. The interface in a peer's
+/// address may be that of another host, because all members share the addresses in the log.
 fn local_name(host: &str, listen: SocketAddr) -> String {
     match (host.split_once('%'), listen) {
         (Some((ip, _)), SocketAddr::V6(own)) if own.scope_id() != 0 => {

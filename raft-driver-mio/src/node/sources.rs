@@ -1,7 +1,8 @@
 //! Chooses the source address of each TCP connection.
 //!
-//! A node connects from its listen address, so that a firewall can admit only members. But behind a proxy, that address may have no route to
-//! the peer, or none back. So until the peer's host has accepted it, it takes turns with the address that the system chooses.
+//! A node connects from its listen address, so that a firewall can admit only members. But behind a
+//! proxy, that address may have no route to the peer, or none back. So until the peer's host has
+//! accepted it, it takes turns with the address that the system chooses.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,7 +10,8 @@ use std::net::SocketAddr;
 /// With more destinations than this, all are forgotten. A cluster has at most 64 at a time.
 const MAX_DESTINATIONS: usize = 1_024;
 
-/// A refusal usually means that the peer has not started yet. After this many, one attempt tests whether a firewall rejects the address.
+/// A refusal usually means that the peer has not started yet. After this many, one attempt tests
+/// whether a firewall rejects the address.
 const MAX_REFUSALS: u8 = 8;
 
 /// How an attempt to connect has ended.

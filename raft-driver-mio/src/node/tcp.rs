@@ -18,7 +18,8 @@ use crate::system::{CONNECTING, limit_segments, unless_closed};
 /// The token of the listener. The connections use the following ones.
 pub(crate) const LISTENER: Token = Token(1 << 16);
 const READ_SIZE: usize = 1 << 16;
-/// Each connection is read before this many more are accepted, so a flood cannot displace one whose greeting has arrived.
+/// Each connection is read before this many more are accepted, so a flood cannot displace one whose
+/// greeting has arrived.
 const MAX_ACCEPTS_PER_TURN: usize = 16;
 /// An attempt that the endpoint gives up sooner says nothing about its source address.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(1);
@@ -194,7 +195,8 @@ impl Tcp {
         self.failed.drain(..).for_each(|id| endpoint.closed(id));
     }
 
-    /// Passes bytes to the endpoint, up to its next event. Returns their number and the event, or `None` if nothing is readable.
+    /// Passes bytes to the endpoint, up to its next event. Returns their number and the event, or
+    /// `None` if nothing is readable.
     pub(super) fn receive(&mut self, endpoint: &mut Endpoint) -> Option<(usize, Option<Event>)> {
         let (id, start, end) = self.unread.take().or_else(|| self.read())?;
         let mut bytes = self.buffer.get(start..end)?;
@@ -225,7 +227,8 @@ impl Tcp {
     }
 
     pub(super) fn connect(&mut self, id: Connection, mut to: SocketAddr, max_segment: Option<u16>) {
-        // The UDP socket of a dual-stack node needs mapped addresses, which not every system accepts for TCP.
+        // The UDP socket of a dual-stack node needs mapped addresses, which not every system
+        // accepts for TCP.
         to.set_ip(to.ip().to_canonical());
         let from = self.sources.choose(to);
         let began = now();
@@ -247,13 +250,15 @@ impl Tcp {
             return 0;
         };
         let mut written = 0;
-        // A short write is not enough, because mio guarantees another event only after `WouldBlock`.
+        // A short write is not enough, because mio guarantees another event only after
+        // `WouldBlock`.
         while written < bytes.len() {
             match stream.socket.write(&bytes[written..]) {
                 Ok(length @ 1..) => written += length,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                // The connection is closed when a read has found its end, so that the peer's last bytes are not lost.
+                // The connection is closed when a read has found its end, so that the peer's last
+                // bytes are not lost.
                 Ok(0) | Err(_) => {
                     stream.is_readable = true;
                     break;

@@ -13,7 +13,8 @@ use tempfile::NamedTempFile;
 /// Checks that the state machine can restore an image.
 type Check = fn(&mut dyn io::Read) -> io::Result<()>;
 
-/// Why a backup failed. An existing backup at the same path is only ever replaced by a complete one.
+/// Why a backup failed. An existing backup at the same path is only ever replaced by a complete
+/// one.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
@@ -51,8 +52,8 @@ impl Medium for Draft<'_> {
     }
 }
 
-/// Writes to a temporary file, and renames it only after it has been synced and verified. Returns the new name of the previous file, if
-/// that was kept.
+/// Writes to a temporary file, and renames it only after it has been synced and verified. Returns
+/// the new name of the previous file, if that was kept.
 pub(super) fn write<S: Storage>(
     path: &Path,
     image: StoreImage,

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use crate::node::LaneWork;
 
-/// A lane that takes longer to begin the work is busy with a job of its own. That can take seconds, and commands must not wait for it.
+/// A lane that takes longer to begin the work is busy with a job of its own. That can take seconds,
+/// and commands must not wait for it.
 const PATIENCE: Duration = Duration::from_millis(20);
 
-/// Runs `work` on the lane's thread, or on this one if the lane is busy. Returns when the work has ended.
+/// Runs `work` on the lane's thread, or on this one if the lane is busy. Returns when the work has
+/// ended.
 pub(super) fn run_on<T: Send + 'static>(
     lane: &Sender<LaneWork>,
     work: impl FnOnce() -> T + Send + 'static,

@@ -1,4 +1,5 @@
-//! Shares the member's [`Caller`] between threads, and wakes the threads and tasks that are waiting for command results.
+//! Shares the member's [`Caller`] between threads, and wakes the threads and tasks that are waiting
+//! for command results.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -67,7 +68,8 @@ impl<S: StateMachine> Calls<S> {
         self.has_deadline.load(Ordering::Relaxed)
     }
 
-    /// Rejects new commands from now on. Earlier ones may still get their results from the state machine's thread.
+    /// Rejects new commands from now on. Earlier ones may still get their results from the state
+    /// machine's thread.
     pub(super) fn reject_as_removed(&self) {
         self.is_removed.store(true, Ordering::SeqCst);
     }
@@ -82,7 +84,8 @@ impl<S: StateMachine> Calls<S> {
         self.change_and_send(Turn::NodeThread, change)
     }
 
-    /// Modifies the state, and queues any requests that become due. Queuing them under the lock keeps them in order.
+    /// Modifies the state, and queues any requests that become due. Queuing them under the lock
+    /// keeps them in order.
     fn change_and_send<T>(
         &self,
         turn: Turn,
@@ -166,7 +169,8 @@ impl<S: StateMachine> Calls<S> {
                 return Err(CommandError::Unknown(None));
             }
             sender = self.stop_waiting(state, call);
-            // Results are delivered under the lock, so a result is always either in the channel or still in the caller.
+            // Results are delivered under the lock, so a result is always either in the channel or
+            // still in the caller.
             let arrived = call.result.take();
             // After a removal, the channel has this error while the caller still holds the command.
             let arrived =

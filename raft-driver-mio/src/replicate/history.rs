@@ -11,26 +11,33 @@ use tracing::warn;
 
 use super::backup::{self, BackupError};
 
-/// The log of a stopped member. Use it to list the commands, and to rebuild the state before any entry without a cluster.
+/// The log of a stopped member. Use it to list the commands, and to rebuild the state before any
+/// entry without a cluster.
 ///
-/// It never writes to the directory. No node can start there until the history and its replays have been dropped.
+/// It never writes to the directory. No node can start there until the history and its replays have
+/// been dropped.
 ///
-/// A replay runs on the calling thread. Give that a [stack](std::thread::Builder::stack_size) of 64 MiB, as a member has, or a recursive
-/// `apply` may overflow it at an entry that the members have applied.
+/// A replay runs on the calling thread. Give that a [stack](std::thread::Builder::stack_size) of
+/// 64 MiB, as a member has, or a recursive `apply` may overflow it at an entry that the members
+/// have applied.
 ///
 /// # If a command stops every member
 ///
 /// If you can fix `apply` quickly, do that, and restart the members. Otherwise:
 ///
-/// 1. Make sure that no member has ever got past the entry. If one still runs, keep the cluster and heal the others. If a new binary fails
-///    on an entry that the previous one has applied, go back to that binary, because a restore would lose acknowledged commands.
+/// 1. Make sure that no member has ever got past the entry. If one still runs, keep the cluster and
+///    heal the others. If a new binary fails on an entry that the previous one has applied, go back
+///    to that binary, because a restore would lose acknowledged commands.
 /// 2. Stop all members, and whatever sends the command.
-/// 3. Copy the directory of a member that has logged the failure, or else the one with the highest [`last`](History::last) entry. Replay it
-///    from the start, and print [`next_index`](Replay::next_index) before each [`step`](Replay::step). If no step fails, do not restore.
-/// 4. Write a [`backup`](Replay::backup) from before the entry that fails, and [`restore`](crate::restore) it.
+/// 3. Copy the directory of a member that has logged the failure, or else the one with the highest
+///    [`last`](History::last) entry. Replay it from the start, and print
+///    [`next_index`](Replay::next_index) before each [`step`](Replay::step). If no step fails, do
+///    not restore.
+/// 4. Write a [`backup`](Replay::backup) from before the entry that fails, and
+///    [`restore`](crate::restore) it.
 ///
-/// This crate's `docs/reference/replay.md` has the code for these steps. A migration that fails needs other steps, which are there
-/// too, because it would run again after the restore.
+/// This crate's `docs/reference/replay.md` has the code for these steps. A migration that fails
+/// needs other steps, which are there too, because it would run again after the restore.
 #[derive(Debug)]
 pub struct History(member::History);
 
@@ -47,13 +54,14 @@ impl History {
         member::History::open(ReadOnlyDir::open(state_dir.as_ref())?).map(History)
     }
 
-    /// The last entry of the log. Among a majority of the voters, the intact log with the highest one has every committed entry.
+    /// The last entry of the log. Among a majority of the voters, the intact log with the highest
+    /// one has every committed entry.
     pub fn last(&self) -> LogPosition {
         self.0.last()
     }
 
-    /// Lists the entries that have commands, without applying them. The list continues after an entry that `S` cannot decode, and ends
-    /// with any other error.
+    /// Lists the entries that have commands, without applying them. The list continues after an
+    /// entry that `S` cannot decode, and ends with any other error.
     pub fn entries<S: StateMachine>(
         &self,
     ) -> impl Iterator<Item = Result<HistoryEntry<S::Command>, ReplayError>> + use<S> {
@@ -62,8 +70,9 @@ impl History {
 
     /// Rebuilds the state before the entry `index`.
     ///
-    /// A `state` in memory is replaced by the directory's snapshot. For a database, pass a **copy** of the same member's files. The replay
-    /// continues from their last entry and changes them, and the member refuses them afterwards.
+    /// A `state` in memory is replaced by the directory's snapshot. For a database, pass a **copy**
+    /// of the same member's files. The replay continues from their last entry and changes them, and
+    /// the member refuses them afterwards.
     ///
     /// # Errors
     ///
@@ -72,7 +81,8 @@ impl History {
         self.0.replay(state, Some(index)).map(Replay)
     }
 
-    /// As [`replay`](History::replay), but stops at the earliest state that the files hold, and so applies nothing.
+    /// As [`replay`](History::replay), but stops at the earliest state that the files hold, and so
+    /// applies nothing.
     ///
     /// # Errors
     ///
@@ -83,7 +93,8 @@ impl History {
 }
 
 impl<S: Storage> Replay<S> {
-    /// The state before the [next entry](Replay::next_index). After a failed step, it is as `apply` has left it.
+    /// The state before the [next entry](Replay::next_index). After a failed step, it is as `apply`
+    /// has left it.
     pub fn state(&self) -> &S {
         self.0.replica().state()
     }
@@ -93,12 +104,14 @@ impl<S: Storage> Replay<S> {
         self.0.next_index()
     }
 
-    /// Applies the next entry on the calling thread, and returns the results of its commands. Some entries have none. A command that was
-    /// retried does not run again, but its first result may be repeated.
+    /// Applies the next entry on the calling thread, and returns the results of its commands. Some
+    /// entries have none. A command that was retried does not run again, but its first result may
+    /// be repeated.
     ///
     /// # Errors
     ///
-    /// The entry cannot be read or applied, for example because `apply` has panicked. A replay never skips an entry.
+    /// The entry cannot be read or applied, for example because `apply` has panicked. A replay
+    /// never skips an entry.
     pub fn step(&mut self) -> Result<Vec<S::Answer>, ReplayError> {
         self.0.step()
     }

@@ -1,10 +1,13 @@
 //! A read-write lock on which threads block, and which tasks can await.
 //!
-//! The state machine may hold the lock for seconds, and a task that blocked on it would stall its executor. So a task waits to be woken
-//! instead. A busy writer would take the lock again before that task is polled, and so starve it. The writer therefore pauses for the tasks
-//! that it has woken, but only for a limited time, because their executor may be slow to poll them, or never do so.
+//! The state machine may hold the lock for seconds, and a task that blocked on it would stall its
+//! executor. So a task waits to be woken instead. A busy writer would take the lock again before
+//! that task is polled, and so starve it. The writer therefore pauses for the tasks that it has
+//! woken, but only for a limited time, because their executor may be slow to poll them, or never do
+//! so.
 //!
-//! A reader may read again while it holds the lock. With a plain `RwLock`, it would queue behind a writer that is waiting for it.
+//! A reader may read again while it holds the lock. With a plain `RwLock`, it would queue behind a
+//! writer that is waiting for it.
 
 use std::ops::Deref;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -13,11 +16,13 @@ use std::time::{Duration, Instant};
 
 use super::oneshot::{OneshotReceiver, OneshotSender, oneshot};
 
-/// How long the writer pauses for a woken task. The pause doubles each time that the task comes too late, up to the maximum.
+/// How long the writer pauses for a woken task. The pause doubles each time that the task comes too
+/// late, up to the maximum.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
-/// A woken task holds this until it has read. Nothing is sent: the channel disconnects when the last one is dropped.
+/// A woken task holds this until it has read. Nothing is sent: the channel disconnects when the
+/// last one is dropped.
 type Pass = Sender<()>;
 
 pub(super) struct Lock<T> {
@@ -42,7 +47,8 @@ impl<T> Deref for ReadGuard<'_, T> {
 
 #[derive(Default)]
 struct Queue {
-    /// The threads that hold the write lock or wait for it. While there is none, taking the read lock does not block.
+    /// The threads that hold the write lock or wait for it. While there is none, taking the read
+    /// lock does not block.
     writers: usize,
     tasks: Vec<OneshotSender<Pass>>,
     /// The longest pause that one of the tasks needs.
@@ -127,7 +133,8 @@ impl<T> Lock<T> {
         if queue.writers == 0 {
             return Ok(self.read());
         }
-        // Remove cancelled tasks before the list grows, so that timeouts do not leak memory while the writer is stuck.
+        // Remove cancelled tasks before the list grows, so that timeouts do not leak memory while
+        // the writer is stuck.
         if queue.tasks.len() == queue.tasks.capacity() {
             queue.tasks.retain(OneshotSender::is_awaited);
             let waiting = queue.tasks.len();

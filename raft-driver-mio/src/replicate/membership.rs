@@ -20,16 +20,19 @@ type Outcome = Result<(), ChangeError>;
 
 /// # Membership changes
 ///
-/// Call these on any node that is a member already. Each returns a [`PendingChange`]: await it, or block on it with
-/// [`wait`](PendingChange::wait).
+/// Call these on any node that is a member already. Each returns a [`PendingChange`]: await it, or
+/// block on it with [`wait`](PendingChange::wait).
 /// # Changing the members
 impl Handle {
-    /// Makes the node `id`, which listens at `address`, a voter. It first catches up as a learner, so commands do not wait for it.
+    /// Makes the node `id`, which listens at `address`, a voter. It first catches up as a learner,
+    /// so commands do not wait for it.
     ///
-    /// Start the new node before or after this call, with an empty data directory, [`Start::Auto`](crate::Start::Auto), and all voters
-    /// as its [peers](crate::Settings::peers). It needs the same cluster name, key and timing as the others.
+    /// Start the new node before or after this call, with an empty data directory,
+    /// [`Start::Auto`](crate::Start::Auto), and all voters as its [peers](crate::Settings::peers).
+    /// It needs the same cluster name, key and timing as the others.
     ///
-    /// With `Start::Auto`, each node's peers must remain a majority of the voters, so a list of three nodes allows five voters.
+    /// With `Start::Auto`, each node's peers must remain a majority of the voters, so a list of
+    /// three nodes allows five voters.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -46,43 +49,48 @@ impl Handle {
         PendingChange::adding(self, ChangePlan::add_voter(id, address.to_string()))
     }
 
-    /// Like [`add_voter`](Handle::add_voter), but the node stays a learner: it serves reads and forwards commands, and does not vote. The
-    /// change is done when the node has caught up.
+    /// Like [`add_voter`](Handle::add_voter), but the node stays a learner: it serves reads and
+    /// forwards commands, and does not vote. The change is done when the node has caught up.
     #[doc(alias = "learner")]
     pub fn add_read_replica(&self, id: NodeId, address: PeerAddress) -> PendingChange {
         PendingChange::adding(self, ChangePlan::add_read_replica(id, address.to_string()))
     }
 
-    /// Makes a read replica a voter, once it responds and has caught up. With [automatic scaling](crate::Settings::auto_scale), this also
-    /// makes an extra node permanent.
+    /// Makes a read replica a voter, once it responds and has caught up. With [automatic
+    /// scaling](crate::Settings::auto_scale), this also makes an extra node permanent.
     pub fn promote_member(&self, id: NodeId) -> PendingChange {
         PendingChange::new(self, ChangePlan::promote(id))
     }
 
     /// Removes a member, which may be the leader or this node. Stop that node afterwards.
     ///
-    /// The change waits until the remaining voters can commit without it. An id that was never a member is an error.
+    /// The change waits until the remaining voters can commit without it. An id that was never a
+    /// member is an error.
     pub fn remove_member(&self, id: NodeId) -> PendingChange {
         PendingChange::new(self, ChangePlan::remove(id))
     }
 
-    /// [Adds](Handle::add_voter) the node `new`, which listens at `address`, and then [removes](Handle::remove_member) `old`. A read
-    /// replica is replaced by a read replica.
+    /// [Adds](Handle::add_voter) the node `new`, which listens at `address`, and then
+    /// [removes](Handle::remove_member) `old`. A read replica is replaced by a read replica.
     ///
-    /// A node with [`Start::Auto`](crate::Start::Auto) that has only lost its disk needs no replacement, because it rejoins by itself.
+    /// A node with [`Start::Auto`](crate::Start::Auto) that has only lost its disk needs no
+    /// replacement, because it rejoins by itself.
     pub fn replace_member(&self, old: NodeId, new: NodeId, address: PeerAddress) -> PendingChange {
         PendingChange::adding(self, ChangePlan::replace(old, new, address.to_string()))
     }
 }
 
-/// A membership change. Await it on any runtime, or block on it with [`wait`](PendingChange::wait). It begins when it is first polled, and
-/// succeeds when a majority has stored the new membership. The changes that one node is asked for run one after another.
+/// A membership change. Await it on any runtime, or block on it with [`wait`](PendingChange::wait).
+/// It begins when it is first polled, and succeeds when a majority has stored the new membership.
+/// The changes that one node is asked for run one after another.
 ///
-/// **The future has no timeout:** for example, it waits for ever for a node that is never started. To bound it, pass `&mut change` to your
-/// runtime's timeout, and then call [`waits_for`](PendingChange::waits_for) for the reason.
+/// **The future has no timeout:** for example, it waits for ever for a node that is never started.
+/// To bound it, pass `&mut change` to your runtime's timeout, and then call
+/// [`waits_for`](PendingChange::waits_for) for the reason.
 ///
-/// Dropping the future stops the change, but does not undo the steps that it has taken, which are all safe. To resume it, repeat the call
-/// on any member; that also succeeds if the change is complete. To give up an addition, [remove](Handle::remove_member) the new node.
+/// Dropping the future stops the change, but does not undo the steps that it has taken, which are
+/// all safe. To resume it, repeat the call on any member; that also succeeds if the change is
+/// complete. To give up an addition, [remove](Handle::remove_member) the new node.
 #[must_use = "a change does nothing until you await it or call `wait`"]
 pub struct PendingChange {
     /// `None` after the first poll.
@@ -112,11 +120,13 @@ impl PendingChange {
         }
     }
 
-    /// Blocks the calling thread until the change is done, for at most `timeout`. Allow enough time to copy the state to a new node.
+    /// Blocks the calling thread until the change is done, for at most `timeout`. Allow enough time
+    /// to copy the state to a new node.
     ///
     /// # Errors
     ///
-    /// [`ChangeError`] names the cause. [`ChangeError::TimedOut`] says what the change was waiting for.
+    /// [`ChangeError`] names the cause. [`ChangeError::TimedOut`] says what the change was waiting
+    /// for.
     pub fn wait(mut self, timeout: Duration) -> Result<(), ChangeError> {
         if let Some(Err(refusal)) = self.needs.map(Scope::check_outside) {
             return Err(ChangeError::Refused(refusal.to_string()));

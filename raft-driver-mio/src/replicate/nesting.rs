@@ -1,7 +1,9 @@
-//! Tracks whether the current thread is inside a member's state machine, or inside a closure that reads it.
+//! Tracks whether the current thread is inside a member's state machine, or inside a closure that
+//! reads it.
 //!
-//! Such a thread holds the state machine's lock, so it would wait for itself if it waited for an entry to be applied. That often goes
-//! unnoticed in a quiet test. A nested call therefore either works whatever the other threads do, or fails at once.
+//! Such a thread holds the state machine's lock, so it would wait for itself if it waited for an
+//! entry to be applied. That often goes unnoticed in a quiet test. A nested call therefore either
+//! works whatever the other threads do, or fails at once.
 
 use std::cell::RefCell;
 use std::sync::Arc;

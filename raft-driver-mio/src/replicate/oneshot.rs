@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 #[derive(Debug)]
 pub(crate) struct OneshotReceiver<T>(Arc<Mutex<Slot<T>>>);
 
-/// The sending end. If it is dropped, the channel yields `None`. Unlike with a channel, the value can be stored while a lock is held, and
-/// the receiver woken after the lock is released.
+/// The sending end. If it is dropped, the channel yields `None`. Unlike with a channel, the value
+/// can be stored while a lock is held, and the receiver woken after the lock is released.
 #[derive(Debug)]
 pub(crate) struct OneshotSender<T>(Option<Arc<Mutex<Slot<T>>>>);
 
@@ -33,7 +33,8 @@ pub(crate) fn oneshot<T>() -> (OneshotSender<T>, OneshotReceiver<T>) {
     )
 }
 
-/// Adds a waiter. Abandoned waiters are removed before the list grows, so that timeouts do not leak memory.
+/// Adds a waiter. Abandoned waiters are removed before the list grows, so that timeouts do not leak
+/// memory.
 pub(super) fn push<K, T>(
     waiting: &mut Vec<(K, OneshotSender<T>)>,
     key: K,

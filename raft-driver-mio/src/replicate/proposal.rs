@@ -13,7 +13,8 @@ use super::oneshot::wait;
 use super::timeouts::Timeouts;
 use crate::command::Turn;
 
-/// The pending result of a command. Await it on any runtime, or block on it with [`wait`](Proposal::wait).
+/// The pending result of a command. Await it on any runtime, or block on it with
+/// [`wait`](Proposal::wait).
 ///
 /// **The future has no timeout:** without a majority, it waits until the member stops. To bound it,
 /// wrap it in your runtime's timeout.
@@ -61,8 +62,8 @@ impl<S: StateMachine> Proposal<S> {
         Proposal { calls, stage, turn }
     }
 
-    /// Allows later commands from this member to overtake this one, so that they can be sent without waiting for its result. Call this
-    /// before the first poll.
+    /// Allows later commands from this member to overtake this one, so that they can be sent
+    /// without waiting for its result. Call this before the first poll.
     pub fn in_any_order(self) -> Self {
         self.map_new(Prepared::in_any_order)
     }
@@ -75,8 +76,9 @@ impl<S: StateMachine> Proposal<S> {
         self
     }
 
-    /// Lets the first poll send the command itself if the node is idle, which saves waking the node's thread. Use it in an
-    /// [event loop](crate::Replicated::run_event_loop). The poll may call the wakers of other futures, so hold no lock that they take.
+    /// Lets the first poll send the command itself if the node is idle, which saves waking the
+    /// node's thread. Use it in an [event loop](crate::Replicated::run_event_loop). The poll may
+    /// call the wakers of other futures, so hold no lock that they take.
     pub fn sent_by_first_poll(mut self) -> Self {
         self.turn = Turn::CurrentThread;
         self
@@ -96,9 +98,11 @@ impl<S: StateMachine> Proposal<S> {
     ///
     /// # Panics
     ///
-    /// Panics if it would block [inside the state machine](crate::Replicated#nested-calls) for a command that was already proposed.
+    /// Panics if it would block [inside the state machine](crate::Replicated#nested-calls) for a
+    /// command that was already proposed.
     pub fn wait(self, timeout: Duration) -> Result<S::Answer, CommandError> {
-        // This thread cannot propose anything while it blocks, and there is no ordering between threads.
+        // This thread cannot propose anything while it blocks, and there is no ordering between
+        // threads.
         let mut proposal = self.in_any_order();
         let scope = proposal.calls.scope();
         if let Err(refusal) = scope.check_outside()

@@ -1,4 +1,5 @@
-//! Wakes the threads and tasks that wait for the state machine. [`PendingReads`] decides when a read may proceed.
+//! Wakes the threads and tasks that wait for the state machine. [`PendingReads`] decides when a
+//! read may proceed.
 
 use std::mem::take;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -26,14 +27,16 @@ struct Progress {
     reads: Waiting<Token>,
     /// The cluster time of the last entry.
     entry_time: Duration,
-    /// The latest cluster time that is known, from an entry or a notice, with the term of its leader.
+    /// The latest cluster time that is known, from an entry or a notice, with the term of its
+    /// leader.
     time: (Term, Duration),
     /// When that was learned. `None` without a leader, because cluster time does not advance then.
     at: Option<Instant>,
     end: Option<Refusal>,
 }
 
-/// Wakes `ready`, and the readers that may proceed. The lock is released first, because a waker may poll its task at once.
+/// Wakes `ready`, and the readers that may proceed. The lock is released first, because a waker may
+/// poll its task at once.
 fn wake_ready(mut progress: MutexGuard<'_, Progress>, mut ready: Vec<OneshotSender<LogIndex>>) {
     let Progress { pending, reads, .. } = &mut *progress;
     let count = reads.partition_point(|(token, _)| pending.is_ready(*token));
@@ -104,14 +107,16 @@ impl Readers {
         node.with_view(|view, now| progress.pending.is_latest(view, now))
     }
 
-    /// Starts a linearizable read. Returns a receiver for the applied index, and an input if the member must obtain a read index.
+    /// Starts a linearizable read. Returns a receiver for the applied index, and an input if the
+    /// member must obtain a read index.
     pub(super) fn begin_read(&self, node: &Shared) -> (OneshotReceiver<LogIndex>, Option<Input>) {
         let (sender, receiver) = oneshot();
         let mut progress = self.lock();
         if progress.end.is_some() {
             return (receiver, None);
         }
-        // The view is taken under the lock. An older view could release the read of another thread that began after it.
+        // The view is taken under the lock. An older view could release the read of another thread
+        // that began after it.
         let (token, input) = node.with_view(|view, now| progress.pending.begin(view, now));
         push(&mut progress.reads, token, sender);
         wake_ready(progress, Vec::new());

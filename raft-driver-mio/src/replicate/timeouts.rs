@@ -1,7 +1,8 @@
 //! Limits how long a future waits, without the timers of a runtime.
 //!
-//! The member's threads may hang in the disk or the state machine just when a timeout is needed, so the timers have a thread of their own.
-//! All timeouts are equally long. A new one therefore never expires before that thread's next wakeup, and need not notify it.
+//! The member's threads may hang in the disk or the state machine just when a timeout is needed, so
+//! the timers have a thread of their own. All timeouts are equally long. A new one therefore never
+//! expires before that thread's next wakeup, and need not notify it.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -35,7 +36,8 @@ impl Timeouts {
         Arc::new(Timeouts { length, state })
     }
 
-    /// Returns `None` on timeout. That happens at once if the system refuses the thread, because the wait might otherwise never end.
+    /// Returns `None` on timeout. That happens at once if the system refuses the thread, because
+    /// the wait might otherwise never end.
     pub(super) async fn limit<F: Future>(self: &Arc<Self>, future: F) -> Option<F::Output> {
         let mut future = pin!(future);
         let mut timer = None;
@@ -68,7 +70,8 @@ impl Timeouts {
         timer
     }
 
-    /// Wakes the tasks whose time is up, and returns the earliest time at which that can happen again.
+    /// Wakes the tasks whose time is up, and returns the earliest time at which that can happen
+    /// again.
     fn expire(&self) -> Instant {
         let mut state = self.state();
         let now = Instant::now();

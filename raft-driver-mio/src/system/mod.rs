@@ -12,6 +12,7 @@ pub(crate) use unix::*;
 #[cfg(windows)]
 pub(crate) use windows::*;
 
-/// Whether to use quinn-udp. Its code for Windows does not run under Wine, so no test would cover it.
+/// Whether to use quinn-udp. Its code for Windows does not run under Wine, so no test would cover
+/// it.
 #[cfg(feature = "replication")]
 pub(crate) const HAS_OFFLOAD: bool = cfg!(unix);

@@ -46,7 +46,8 @@ pub(crate) fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::bind(address)
 }
 
-/// Whether the error of a read stands for one undeliverable datagram, of which any number may be queued.
+/// Whether the error of a read stands for one undeliverable datagram, of which any number may be
+/// queued.
 pub(crate) fn is_bounce(_: &io::Error) -> bool {
     false
 }
@@ -55,7 +56,8 @@ pub(crate) fn limit_segments(socket: &Socket, size: u16) -> io::Result<()> {
     socket.set_tcp_mss(size.into())
 }
 
-/// Connects with a timeout. A hung node accepts no connections, so `connect` blocks once its backlog is full.
+/// Connects with a timeout. A hung node accepts no connections, so `connect` blocks once its
+/// backlog is full.
 #[cfg(target_os = "linux")]
 pub(crate) fn connect_control(path: &Path, timeout: Duration) -> io::Result<ControlClient> {
     use socket2::{Domain, SockAddr, Type};

@@ -12,7 +12,8 @@ use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 use tracing::warn;
 
-// mio has no Unix sockets here. These types let the control socket's code compile, but no such socket is ever created.
+// mio has no Unix sockets here. These types let the control socket's code compile, but no such
+// socket is ever created.
 pub(crate) use mio::net::{TcpListener as ControlListener, TcpStream as ControlStream};
 pub(crate) use std::net::TcpStream as ControlClient;
 
@@ -24,7 +25,8 @@ const BACKLOG: i32 = 128;
 pub(crate) const KEY_ACCESS_REMEDY: &str = "specify a regular file that this user may read";
 pub(crate) const UNREACHABLE_REMEDY: &str = "call the methods of the node's handle instead";
 
-/// This is `QueryPerformanceCounter`, which includes time spent asleep. The standard library does not reveal its origin.
+/// This is `QueryPerformanceCounter`, which includes time spent asleep. The standard library does
+/// not reveal its origin.
 pub(crate) fn now() -> Duration {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     ORIGIN.elapsed()
@@ -51,7 +53,8 @@ pub(crate) fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(TcpListener::from_std(socket.into()))
 }
 
-/// Whether the error of a read stands for one undeliverable datagram, of which any number may be queued.
+/// Whether the error of a read stands for one undeliverable datagram, of which any number may be
+/// queued.
 pub(crate) fn is_bounce(error: &io::Error) -> bool {
     matches!(
         Errno::from_io_error(error),

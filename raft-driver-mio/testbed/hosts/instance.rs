@@ -1,11 +1,13 @@
 //! The programs of `run.py`: an instance, which must be active on one host at a time, and a flood.
 //!
-//! `instance LOG HOST [LINES]` appends a line to the shared log when it starts, every two milliseconds, and when it stops.
-//! After SIGTERM, it first writes LINES more lines, like a program that saves its work.
-//! A line has the time (CLOCK_BOOTTIME in nanoseconds), the event, the fencing token, the host and the process.
+//! `instance LOG HOST [LINES]` appends a line to the shared log when it starts, every two
+//! milliseconds, and when it stops. After SIGTERM, it first writes LINES more lines, like a program
+//! that saves its work. A line has the time (CLOCK_BOOTTIME in nanoseconds), the event, the fencing
+//! token, the host and the process.
 //!
-//! `flood ADDRESS RATE SECONDS CLUSTER NODE PEER KEY` sends forged datagrams to a node, as if they came from its peer.
-//! Everything that can be known without the key is right, so each one costs the node a decryption.
+//! `flood ADDRESS RATE SECONDS CLUSTER NODE PEER KEY` sends forged datagrams to a node, as if they
+//! came from its peer. Everything that can be known without the key is right, so each one costs the
+//! node a decryption.
 
 use std::env;
 use std::error::Error;

@@ -1,7 +1,9 @@
-//! Emulates the uplinks of hosts 10.78.N.2, on kernels without netem. `network.py` compiles and starts it.
+//! Emulates the uplinks of hosts 10.78.N.2, on kernels without netem. `network.py` compiles and
+//! starts it.
 //!
-//! Standard input is a TUN device, to which every packet returns after its delay. Standard output is a datagram socket. Each
-//! request on it sets the link, and gets the byte counters as its response. Both are non-blocking, so one thread can poll them.
+//! Standard input is a TUN device, to which every packet returns after its delay. Standard output
+//! is a datagram socket. Each request on it sets the link, and gets the byte counters as its
+//! response. Both are non-blocking, so one thread can poll them.
 #![forbid(unsafe_code)]
 
 use std::collections::BTreeMap;

@@ -1,6 +1,8 @@
-//! A member of `raft-rusqlite` for the scripts in this folder. Each line on its Unix socket is a request in JSON.
+//! A member of `raft-rusqlite` for the scripts in this folder. Each line on its Unix socket is a
+//! request in JSON.
 //!
-//! `service.py` also builds this against the latest release, so it may use only that release's interface.
+//! `service.py` also builds this against the latest release, so it may use only that release's
+//! interface.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -63,7 +65,8 @@ enum Request {
     Query(String, Vec<String>),
     /// Returns the first row of each query, in one read.
     Read(Vec<String>),
-    /// Runs a query twice in one read, this many seconds apart. That pins a state like a slow query, but needs no CPU.
+    /// Runs a query twice in one read, this many seconds apart. That pins a state like a slow
+    /// query, but needs no CPU.
     Hold(String, f64),
     /// Drops a query while it runs, and returns whether it has then ended.
     Cancel(String),

@@ -1,5 +1,6 @@
-//! Runs three members under turmoil, with the transport of the tokio example. That shows that the rules at `Inline` suffice in a
-//! runtime that is not ours. Turmoil is a hard test, because a partition kills its TCP streams without any error.
+//! Runs three members under turmoil, with the transport of the tokio example. That shows that the
+//! rules at `Inline` suffice in a runtime that is not ours. Turmoil is a hard test, because a
+//! partition kills its TCP streams without any error.
 
 #[path = "../../files/examples/tokio/transport.rs"]
 mod transport;
@@ -208,7 +209,8 @@ fn members_survive_partitions_crashes_and_a_snapshot() {
         let mut cluster = Cluster::new(seed);
         cluster.run(&ALL, 3);
 
-        // This is too brief for an election, so only the transport's timeout replaces the dead streams.
+        // This is too brief for an election, so only the transport's timeout replaces the dead
+        // streams.
         let (leader, [follower, _]) = cluster.roles();
         cluster.sim.partition(HOSTS[leader], HOSTS[follower]);
         cluster.run(&[leader], 3);

@@ -11,8 +11,9 @@ use raft_driver_mio::{Handle, Keyring, Settings, Start, Status, start};
 use tempfile::TempDir;
 use testkit::{directory, wait_for, wait_until};
 
-/// The election timeout of a test's nodes. Their leases outlast a pause of two seconds, so a busy machine changes no leader. A test may
-/// choose a shorter one only if it passes with any number of elections.
+/// The election timeout of a test's nodes. Their leases outlast a pause of two seconds, so a busy
+/// machine changes no leader. A test may choose a shorter one only if it passes with any number of
+/// elections.
 pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 /// The lease that goes with it.
 pub const LEASE_SECONDS: f64 = 2.4;
@@ -24,7 +25,8 @@ pub fn options() -> Options {
     }
 }
 
-/// The settings of node 1 as a cluster of its own. Its timeouts are the default ones, because no other node can depose it.
+/// The settings of node 1 as a cluster of its own. Its timeouts are the default ones, because no
+/// other node can depose it.
 pub fn alone(cluster: &str, state_dir: impl AsRef<Path>) -> Settings {
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
     let mut settings = Settings::new(cluster, NodeId(1), listen, state_dir.as_ref());
@@ -51,7 +53,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Binds the sockets of nodes 1, 2, ... before any of them starts, so that no other process takes their ports.
+    /// Binds the sockets of nodes 1, 2, ... before any of them starts, so that no other process
+    /// takes their ports.
     pub fn bind(count: u64, ip: &str) -> Option<Cluster> {
         Cluster::bind_in(directory(), count, ip)
     }
@@ -124,8 +127,8 @@ impl Member {
     }
 }
 
-/// Starts a node in a previously used directory, retrying while it is locked. A process forked by a parallel test holds a copy of the lock
-/// until its exec.
+/// Starts a node in a previously used directory, retrying while it is locked. A process forked by a
+/// parallel test holds a copy of the lock until its exec.
 pub fn when_free<T: Debug>(start: impl Fn() -> Result<T, StartError>) -> T {
     let mut started = start();
     wait_until("the lock is free", || {
@@ -142,7 +145,8 @@ pub fn when_free<T: Debug>(start: impl Fn() -> Result<T, StartError>) -> T {
 pub fn leader(nodes: &[Handle]) -> (Handle, Term) {
     let leads = |node: &Handle| Some((node.clone(), led(node)?));
     let (node, term) = wait_for("a leader with a lease", || nodes.iter().find_map(leads));
-    // The lease is published in the middle of a turn. A status request waits until that turn has published the rest.
+    // The lease is published in the middle of a turn. A status request waits until that turn has
+    // published the rest.
     status(&node);
     (node, term)
 }

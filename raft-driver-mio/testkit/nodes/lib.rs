@@ -1,4 +1,5 @@
-//! Runs nodes of the mio driver inside a test's process, for the tests of the driver and of its applications.
+//! Runs nodes of the mio driver inside a test's process, for the tests of the driver and of its
+//! applications.
 #![allow(missing_docs, reason = "only our own tests use it")]
 
 pub mod cluster;

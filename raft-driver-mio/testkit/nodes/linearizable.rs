@@ -12,8 +12,8 @@ use raft_driver_mio::{Handle, Replicated};
 use crate::cluster::{leader, others};
 use testkit::{Done, PATIENCE, wait_until};
 
-/// Holds a member's state machine thread between two jobs, until it is dropped. Readers can still lock the state there, whereas a slow
-/// `apply` would block them and so hide a stale read.
+/// Holds a member's state machine thread between two jobs, until it is dropped. Readers can still
+/// lock the state there, whereas a slow `apply` would block them and so hide a stale read.
 pub struct Stall {
     entered: Receiver<()>,
     _release: Sender<()>,
@@ -64,8 +64,9 @@ impl Stall {
     }
 }
 
-/// Checks the history of a counter while it grows. An increment returns the new value, so the values give the only possible order of all
-/// operations. The history is linearizable if no value is returned by two increments and that order agrees with real time.
+/// Checks the history of a counter while it grows. An increment returns the new value, so the
+/// values give the only possible order of all operations. The history is linearizable if no value
+/// is returned by two increments and that order agrees with real time.
 #[derive(Default)]
 pub struct History {
     /// How many increments have begun.
@@ -126,8 +127,9 @@ impl History {
 /// How many operations complete during each fault, and after it.
 const OPERATIONS: u64 = 60;
 
-/// Runs two clients for each ordered pair of members, while state machines stall and the leader changes. `connect` makes a client, which
-/// increments on the first member and then reads on the second.
+/// Runs two clients for each ordered pair of members, while state machines stall and the leader
+/// changes. `connect` makes a client, which increments on the first member and then reads on the
+/// second.
 pub fn check_under_faults<S, C>(members: &[Replicated<S>], connect: impl Fn(usize, usize) -> C)
 where
     S: Storage + 'static,

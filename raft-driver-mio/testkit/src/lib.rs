@@ -1,12 +1,14 @@
 //! The fixture for tests that start real nodes: ports, directories, processes and waiting.
 //!
-//! It depends on none of our crates, so the tests of every layer can use it, and it is never compiled again for them. The part that needs
-//! the driver's types is in `nodes/`.
+//! It depends on none of our crates, so the tests of every layer can use it, and it is never
+//! compiled again for them. The part that needs the driver's types is in `nodes/`.
 //!
-//! On Windows, the tests that need the binary, Redis, FIFOs or a limit on open files are not compiled, and those of file modes are reported
-//! as ignored. On macOS, the tests raise the limit on open files themselves. A test that needs a second loopback address, strace or OpenSSL
-//! is skipped with its reason. The tests of `raft exec`, of containers, and some others that start `raft` processes are compiled only on
-//! Linux. Each such group is reported as one ignored test, with its reason.
+//! On Windows, the tests that need the binary, Redis, FIFOs or a limit on open files are not
+//! compiled, and those of file modes are reported as ignored. On macOS, the tests raise the limit
+//! on open files themselves. A test that needs a second loopback address, strace or OpenSSL is
+//! skipped with its reason. The tests of `raft exec`, of containers, and some others that start
+//! `raft` processes are compiled only on Linux. Each such group is reported as one ignored test,
+//! with its reason.
 #![allow(missing_docs, reason = "only our own tests use it")]
 
 mod any_of;
@@ -47,7 +49,8 @@ pub fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
         }
         let waited = began.elapsed();
         assert!(waited < PATIENCE, "never: {what}");
-        // Back off, because an attempt may query three nodes or start a process, and frequent polling would starve the nodes of CPU.
+        // Back off, because an attempt may query three nodes or start a process, and frequent
+        // polling would starve the nodes of CPU.
         let pause = (waited / 4).clamp(Duration::from_micros(200), Duration::from_millis(40));
         std::thread::sleep(pause);
     }

@@ -59,7 +59,8 @@ impl Lines {
         all.get(index).cloned()
     }
 
-    /// Waits for the next line that contains all of `parts`. Use it only where the order of the lines is certain.
+    /// Waits for the next line that contains all of `parts`. Use it only where the order of the
+    /// lines is certain.
     pub fn find(&self, parts: &[&str]) -> String {
         let deadline = Instant::now() + PATIENCE;
         let mut lines = std::iter::from_fn(|| self.next_until(deadline));
@@ -67,7 +68,8 @@ impl Lines {
         found.unwrap_or_else(|| panic!("no line contains {parts:?}:\n{}", self.text()))
     }
 
-    /// Waits for a line that contains all of `parts` and has not been returned before. It may precede one that has.
+    /// Waits for a line that contains all of `parts` and has not been returned before. It may
+    /// precede one that has.
     pub fn take(&self, parts: &[&str]) -> String {
         let read = self.read.replace(0);
         loop {

@@ -1,6 +1,7 @@
 //! Ports on 127.0.0.1 that a test can name before anything binds them.
 //!
-//! macOS has no other loopback address. An ephemeral port will not do, because the system may give it away while a node restarts.
+//! macOS has no other loopback address. An ephemeral port will not do, because the system may give
+//! it away while a node restarts.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -15,7 +16,8 @@ const FIRST: u16 = 20_000;
 const BLOCKS: u16 = 400;
 const BLOCK_SIZE: u16 = 30;
 
-/// A block of ports that no other test uses, in any process. The socket on its first port is the lock.
+/// A block of ports that no other test uses, in any process. The socket on its first port is the
+/// lock.
 pub struct Ports(UdpSocket);
 
 impl Ports {
@@ -46,7 +48,8 @@ impl Ports {
     }
 }
 
-/// Binds one of the test's [`Ports`]. A child process between fork and exec may still hold the socket that has found it free.
+/// Binds one of the test's [`Ports`]. A child process between fork and exec may still hold the
+/// socket that has found it free.
 pub fn bind_udp(address: &str) -> UdpSocket {
     wait_for("the port is free", || UdpSocket::bind(address).ok())
 }
@@ -59,8 +62,8 @@ pub fn has_second_address() -> bool {
 
 /// Whether no other program has this port.
 ///
-/// A child process between fork and exec can keep these sockets open for a moment. The one for TCP blocks nobody, because it does not
-/// listen, and a node waits for its UDP port.
+/// A child process between fork and exec can keep these sockets open for a moment. The one for TCP
+/// blocks nobody, because it does not listen, and a node waits for its UDP port.
 fn is_free(port: u16) -> bool {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let tcp = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");

@@ -8,7 +8,8 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 
 use crate::{Lines, wait_for};
 
-/// A command that runs one test of the current binary, even an ignored one, and passes its output through.
+/// A command that runs one test of the current binary, even an ignored one, and passes its output
+/// through.
 pub fn child_test(name: &str) -> Command {
     let mut command = Command::new(std::env::current_exe().expect("a path"));
     command.args(["--exact", name, "--include-ignored", "--nocapture"]);

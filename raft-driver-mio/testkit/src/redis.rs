@@ -1,4 +1,5 @@
-//! A minimal client of the key/value store. It sends raw text, so tests can also make malformed requests.
+//! A minimal client of the key/value store. It sends raw text, so tests can also make malformed
+//! requests.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -19,7 +20,8 @@ impl Client {
         socket.write_all(commands.as_bytes()).expect("sent");
     }
 
-    /// The next line with its line break, or an empty string after the server has closed the connection.
+    /// The next line with its line break, or an empty string after the server has closed the
+    /// connection.
     pub fn line(&mut self) -> String {
         let mut line = String::new();
         self.0.read_line(&mut line).expect("a response");

@@ -1,4 +1,5 @@
-//! Runs the quickcheck properties of all crates with a fixed seed, so that a failure can be repeated. `QUICKCHECK_SEED` sets another one.
+//! Runs the quickcheck properties of all crates with a fixed seed, so that a failure can be
+//! repeated. `QUICKCHECK_SEED` sets another one.
 
 use quickcheck::{Gen, QuickCheck, Testable};
 

@@ -2,7 +2,8 @@
 
 use std::io::Write;
 
-/// Says that the current test, or a part of it, is skipped. `.ci/skips` checks for itself whether `need` is missing, and must know it.
+/// Says that the current test, or a part of it, is skipped. `.ci/skips` checks for itself whether
+/// `need` is missing, and must know it.
 pub fn skip(need: &str) {
     let thread = std::thread::current();
     let test = thread.name().unwrap_or("a test");

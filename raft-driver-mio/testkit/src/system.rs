@@ -15,7 +15,8 @@ mod unix {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     use tempfile::TempDir;
 
-    /// macOS allows 256 open files by default, but a node holds about 20, and many tests run at once.
+    /// macOS allows 256 open files by default, but a node holds about 20, and many tests run at
+    /// once.
     pub fn raise_file_limit() {
         /// The most that every version of macOS grants.
         const WANTED: u64 = 10_240;

@@ -25,7 +25,8 @@ const MEMBER: &str = "TEST_MEMBER";
 /// Passes the number to which it adds its id to get its port.
 const BASE_PORT: &str = "TEST_BASE_PORT";
 
-/// The entry point of the member processes that other tests start. Run as an ordinary test, it does nothing.
+/// The entry point of the member processes that other tests start. Run as an ordinary test, it does
+/// nothing.
 #[test]
 fn member() {
     let (Ok(member), Ok(base)) = (std::env::var(MEMBER), std::env::var(BASE_PORT)) else {
@@ -91,7 +92,8 @@ fn three_members_count_visits() {
     );
 }
 
-/// Visits a page 20 times, through all members. A command that ran twice, or was lost, changes the count.
+/// Visits a page 20 times, through all members. A command that ran twice, or was lost, changes the
+/// count.
 fn count_on(members: &mut [Member], count: &mut usize) {
     for _ in 0..20 {
         *count += 1;

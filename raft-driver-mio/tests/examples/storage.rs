@@ -15,7 +15,8 @@ const VISITS: TableDefinition<&str, u64> = TableDefinition::new("visits");
 /// How far the log was applied.
 const PROGRESS: TableDefinition<(), &[u8]> = TableDefinition::new("progress");
 
-/// All commands since the last `save` share one transaction, so a crash rolls them back together. They are then replayed from the log.
+/// All commands since the last `save` share one transaction, so a crash rolls them back together.
+/// They are then replayed from the log.
 struct Visits {
     database: Database,
     transaction: Mutex<Option<WriteTransaction>>,
@@ -126,7 +127,8 @@ pub(crate) fn run(id: u64, base_port: u16) -> Result<(), Box<dyn Error>> {
     settings.options = crate::common::options();
     let peers = (1..=3).filter(|peer| *peer != id);
     settings.peers = peers.map(|id| (NodeId(id), address(id).into())).collect();
-    // A real application should take this from the operator: a member that lost its files must not bootstrap again.
+    // A real application should take this from the operator: a member that lost its files must not
+    // bootstrap again.
     if !dir.exists() {
         settings = settings.with_start(Start::Found);
     }

@@ -25,7 +25,8 @@ impl StateMachine for Shop {
         match command {
             Command::Order { customer } => {
                 self.orders += 1;
-                // The term keeps keys unique after a restore from a backup, which rewinds the counter.
+                // The term keeps keys unique after a restore from a backup, which rewinds the
+                // counter.
                 let key = format!("receipt-{}-{}", at.term.0, self.orders);
                 self.outbox.insert(key, customer);
             }

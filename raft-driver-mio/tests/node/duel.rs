@@ -1,4 +1,5 @@
-//! A node on a real socket, and a peer that the test scripts. The test has the key and the socket of node 2.
+//! A node on a real socket, and a peer that the test scripts. The test has the key and the socket
+//! of node 2.
 
 use std::net::UdpSocket;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use crate::common::cluster::{Cluster, status, when_free};
 use crate::common::{PATIENCE, wait_until};
 use test_nodes::impostor::Impostor;
 
-/// How many datagrams are sent before waiting for their arrival, so that the socket's buffer cannot overflow.
+/// How many datagrams are sent before waiting for their arrival, so that the socket's buffer cannot
+/// overflow.
 const BATCH: usize = 16;
 /// Long enough that the node's timers never fire during a test.
 const ELECTION_TIMEOUT: Duration = Duration::from_hours(1);
@@ -92,7 +94,8 @@ impl Duel {
             while !known && let Ok(length) = self.socket.recv(&mut buffer) {
                 match self.peer.0.open(&buffer[..length]) {
                     Opened::Stale { answer, .. } => {
-                        // A response still in flight would count as the datagram of the next `deliver`.
+                        // A response still in flight would count as the datagram of the next
+                        // `deliver`.
                         deliver(&self.node, &self.socket, &[answer.to_vec()]);
                     }
                     Opened::Dropped(reason) => panic!("{reason}"),

@@ -1,5 +1,5 @@
-//! Invalid datagrams on a real socket, whose receive buffer truncates long ones. Other forgeries are tested in simulated time, in
-//! `raft-core/net/tests/forgeries.rs`.
+//! Invalid datagrams on a real socket, whose receive buffer truncates long ones. Other forgeries
+//! are tested in simulated time, in `raft-core/net/tests/forgeries.rs`.
 
 use std::net::UdpSocket;
 

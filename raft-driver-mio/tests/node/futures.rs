@@ -50,7 +50,8 @@ fn a_proposed_command_runs_though_its_future_is_never_polled() {
     assert_eq!(members[1].read(|visits| visits.0.len()), Ok(1));
 }
 
-/// Cuts a member off, lets `call` propose there, and checks that nothing of that runs once the member has returned.
+/// Cuts a member off, lets `call` propose there, and checks that nothing of that runs once the
+/// member has returned.
 fn assert_is_abandoned(was_leader: bool, call: impl FnOnce(&Replicated<Visits>)) {
     let (_cluster, mut members) = three();
     for (count, member) in (1..).zip(&members) {
@@ -182,7 +183,8 @@ fn async_commands_keep_their_order_and_a_stop_leaves_no_ticket() {
     assert_eq!(sent.result(), Err(CommandError::Unknown(None)));
 }
 
-/// Whether more calls than fit into the window run in order, right after one that has waited for this long was dropped.
+/// Whether more calls than fit into the window run in order, right after one that has waited for
+/// this long was dropped.
 fn run_in_order<F>(member: &Replicated<Visits>, wait: Duration, call: impl Fn(String) -> F) -> bool
 where
     F: Future<Output = Result<u64, CommandError>> + Send,

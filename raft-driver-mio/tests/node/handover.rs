@@ -1,5 +1,5 @@
-//! Leadership transfer through a `Handle`, and the validation of its settings. The protocol is tested in simulated time, in
-//! `raft-driver-sim/tests/members/transfers.rs`.
+//! Leadership transfer through a `Handle`, and the validation of its settings. The protocol is
+//! tested in simulated time, in `raft-driver-sim/tests/members/transfers.rs`.
 
 use std::time::Duration;
 

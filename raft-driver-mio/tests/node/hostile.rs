@@ -177,7 +177,8 @@ fn replayed_heartbeats_do_not_reach_a_restarted_node() {
         "{:?}",
         status.dropped
     );
-    // The node responds at most ten times per second. Since the peer is silent, the stranger may get trial challenges.
+    // The node responds at most ten times per second. Since the peer is silent, the stranger may
+    // get trial challenges.
     outsider.set_nonblocking(true).expect("a mode");
     while let Ok(length) = outsider.recv(&mut buffer) {
         assert!(length <= replayed[0].len(), "a replay was amplified");

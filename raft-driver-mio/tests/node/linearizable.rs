@@ -1,4 +1,5 @@
-//! Linearizability on real threads. The simulator checks when a read may proceed; these tests check the hand-offs between threads.
+//! Linearizability on real threads. The simulator checks when a read may proceed; these tests check
+//! the hand-offs between threads.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};

@@ -1,5 +1,5 @@
-//! Membership changes through `Replicated`. The protocol is tested in simulated time, in `raft-core/net/tests/clusters.rs` and
-//! `raft-driver-sim/tests/members/`.
+//! Membership changes through `Replicated`. The protocol is tested in simulated time, in
+//! `raft-core/net/tests/clusters.rs` and `raft-driver-sim/tests/members/`.
 
 use std::net::UdpSocket;
 use std::pin::Pin;
@@ -131,7 +131,8 @@ fn a_member_joins_and_another_leaves() {
     assert!(!voters.contains(&leader) && voters.contains(&NodeId(4)));
 }
 
-/// The status and the commands pass through different threads of the driver, which no simulation covers.
+/// The status and the commands pass through different threads of the driver, which no simulation
+/// covers.
 #[test]
 fn a_member_that_reports_its_removal_refuses_commands_although_its_state_machine_lags() {
     let (_cluster, members) = three();

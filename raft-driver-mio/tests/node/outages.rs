@@ -1,5 +1,5 @@
-//! A restart and a snapshot transfer with real sockets and files. Other outages are tested in simulated time, in
-//! `raft-driver-sim/tests/members/outages.rs`.
+//! A restart and a snapshot transfer with real sockets and files. Other outages are tested in
+//! simulated time, in `raft-driver-sim/tests/members/outages.rs`.
 
 use raft_driver_mio::raft_core::{LogIndex, NodeId};
 use raft_driver_mio::{Replicated, replicate};

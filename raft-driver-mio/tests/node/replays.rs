@@ -1,5 +1,5 @@
-//! Replays against a node on a real socket, which must draw new challenges at each start. Other replays are tested in simulated
-//! time, in `raft-core/net/tests/replays.rs`.
+//! Replays against a node on a real socket, which must draw new challenges at each start. Other
+//! replays are tested in simulated time, in `raft-core/net/tests/replays.rs`.
 
 use raft_driver_mio::raft_core::Term;
 

@@ -1,6 +1,7 @@
 //! Runs the manual's first program exactly as printed. The README shows a part of it.
 //!
-//! The other files here contain that chapter's Rust code. The simulator's tests run `check.rs`, and share `machine.rs`.
+//! The other files here contain that chapter's Rust code. The simulator's tests run `check.rs`, and
+//! share `machine.rs`.
 #![cfg(target_os = "linux")]
 
 use std::io::Write;
@@ -36,7 +37,8 @@ fn blocks(document: &str, language: &str) -> Vec<String> {
     blocks.filter_map(code).collect()
 }
 
-/// Waits until the example's ports are free. The returned listener is a lock that keeps concurrent test runs from using them.
+/// Waits until the example's ports are free. The returned listener is a lock that keeps concurrent
+/// test runs from using them.
 fn reserve_ports() -> TcpListener {
     let is_free = |port: &u16| UdpSocket::bind(("127.0.0.1", *port)).is_ok();
     let mut lock = None;
@@ -99,7 +101,8 @@ fn the_readme_shows_parts_of_the_same_program() {
 fn example(id: &str, dir: &tempfile::TempDir) -> Command {
     assert!(CHAPTER.contains(&format!("`cargo run -- {id}`")));
     let mut command = Command::new(std::env::current_exe().expect("a path"));
-    // The example reads the id from its first argument. The harness treats it as a filter that matches no test.
+    // The example reads the id from its first argument. The harness treats it as a filter that
+    // matches no test.
     command.args([
         id,
         "--exact",

@@ -1,11 +1,14 @@
-//! The files `last-state` and `kept/`, as the library of 0.1.7 wrote them for a [`Shop`]. The faulty release of that application has no
-//! field `notes`. Each sample in `library/` is the directory of an only voter after `shutdown`, so each has a `last-state`.
+//! The files `last-state` and `kept/`, as the library of 0.1.7 wrote them for a [`Shop`]. The
+//! faulty release of that application has no field `notes`. Each sample in `library/` is the
+//! directory of an only voter after `shutdown`, so each has a `last-state`.
 //!
 //! - `intact` has the orders 1 to 4 in its log, and no snapshot.
-//! - `kept` had three orders in a snapshot and a fourth in its log. The faulty release added order 5, kept those files before its own
-//!   snapshot, and added order 6. A corrected release then added order 7.
-//! - `given-up` had three orders in a snapshot. The faulty release added order 4, and kept the files before its own snapshot. When the disk
-//!   filled up, it logged `kept_data_given_up`, and left only the file `reason` and two empty folders. It then added order 5.
+//! - `kept` had three orders in a snapshot and a fourth in its log. The faulty release added order
+//!   5, kept those files before its own snapshot, and added order 6. A corrected release then added
+//!   order 7.
+//! - `given-up` had three orders in a snapshot. The faulty release added order 4, and kept the
+//!   files before its own snapshot. When the disk filled up, it logged `kept_data_given_up`, and
+//!   left only the file `reason` and two empty folders. It then added order 5.
 //!
 //! The sample `last-state` is of 0.2.0. It has two orders in a snapshot, two more in its log, and
 //! all four in that file. Its `apply` wrote `note ` before each command, which today's does not.

@@ -1,8 +1,9 @@
-//! Replays the packets that a follower of the previous release has exchanged. A cluster rolls from that release and back, so this one must
-//! read and write the same.
+//! Replays the packets that a follower of the previous release has exchanged. A cluster rolls from
+//! that release and back, so this one must read and write the same.
 //!
-//! In `packets.txt`, member 2 of the [stored databases](super::database) restarts under leader 1, and its clock stands still. A line has
-//! a sender, a receiver and the result of `Packet::to_bytes`, or it names a call on member 2. At the end, member 3 stops in order.
+//! In `packets.txt`, member 2 of the [stored databases](super::database) restarts under leader 1,
+//! and its clock stands still. A line has a sender, a receiver and the result of
+//! `Packet::to_bytes`, or it names a call on member 2. At the end, member 3 stops in order.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -41,7 +42,8 @@ impl rand_core::TryRng for Constant {
     }
 }
 
-/// One of three members on one thread, with the data directory `raft` in `folder`. It is paused, as in the recording.
+/// One of three members on one thread, with the data directory `raft` in `folder`. It is paused, as
+/// in the recording.
 pub(super) fn open_inline<S: Storage>(
     id: u64,
     start: Start,
@@ -101,7 +103,8 @@ fn parse(line: &str) -> (NodeId, NodeId, Vec<u8>) {
     (id(words[0]), id(words[1]), bytes)
 }
 
-/// Whether the previous release reads `sent` as it read `recorded`. A datagram may grow at its end, and a handshake before its checksum.
+/// Whether the previous release reads `sent` as it read `recorded`. A datagram may grow at its end,
+/// and a handshake before its checksum.
 fn is_read_as(sent: &[u8], recorded: &[u8]) -> bool {
     match Packet::from_bytes(recorded.to_vec()).expect("a packet") {
         Packet::Hello(_) => sent.split_last_chunk().is_some_and(|(content, checksum)| {

@@ -1,4 +1,5 @@
-//! The on-disk state machine of the frozen 0.1.1 cluster in `storage/`. Its formats are frozen with that cluster.
+//! The on-disk state machine of the frozen 0.1.1 cluster in `storage/`. Its formats are frozen with
+//! that cluster.
 
 use std::collections::BTreeMap;
 use std::fs;

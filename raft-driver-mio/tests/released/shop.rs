@@ -1,4 +1,5 @@
-//! The state machine of the frozen 0.1.7 nodes in `library/`. Its formats and its `apply` are frozen with those nodes.
+//! The state machine of the frozen 0.1.7 nodes in `library/`. Its formats and its `apply` are
+//! frozen with those nodes.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

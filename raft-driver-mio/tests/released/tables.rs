@@ -1,4 +1,5 @@
-//! The `Database` of the frozen 0.1.2 cluster in `database/`. Its formats are frozen with that cluster.
+//! The `Database` of the frozen 0.1.2 cluster in `database/`. Its formats are frozen with that
+//! cluster.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,5 +1,5 @@
-//! The work on crate `raft`: its RawNode over its MemStorage, with the whole documented cycle (has_ready,
-//! ready, send, append, store the hard state, apply, advance) after every step.
+//! The work on crate `raft`: its RawNode over its MemStorage, with the whole documented cycle
+//! (has_ready, ready, send, append, store the hard state, apply, advance) after every step.
 
 use std::collections::VecDeque;
 use std::hint::black_box;

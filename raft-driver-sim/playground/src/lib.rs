@@ -1,8 +1,10 @@
-//! The WebAssembly interface between the playground's web page and the simulator: C functions that exchange text.
+//! The WebAssembly interface between the playground's web page and the simulator: C functions that
+//! exchange text.
 //!
-//! The page calls [`input`] to allocate a buffer, writes a scenario into it and calls [`run`]. Each function that produces text returns its
-//! length, and the text starts at [`output`]. Rust treats an unmangled export as unsafe code, because another symbol could have the same
-//! name. This crate has no other unsafe code.
+//! The page calls [`input`] to allocate a buffer, writes a scenario into it and calls [`run`]. Each
+//! function that produces text returns its length, and the text starts at [`output`]. Rust treats
+//! an unmangled export as unsafe code, because another symbol could have the same name. This crate
+//! has no other unsafe code.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -49,7 +51,8 @@ pub extern "C" fn run() -> usize {
     texts.output.len()
 }
 
-/// Outputs the built-in scenarios, separated by U+0000. Each consists of its name, U+0001 and the text of its file.
+/// Outputs the built-in scenarios, separated by U+0000. Each consists of its name, U+0001 and the
+/// text of its file.
 #[unsafe(no_mangle)]
 pub extern "C" fn scenarios() -> usize {
     let files = NAMED

@@ -1,7 +1,9 @@
-//! Runs of bare cores that exercise every action of the proved specification. Every simulated cluster with a log is checked against it.
+//! Runs of bare cores that exercise every action of the proved specification. Every simulated
+//! cluster with a log is checked against it.
 //!
-//! Unlike the [swarm](super::swarm), each run combines membership changes, snapshots, crashes and slow disks, and aims most faults at the
-//! leader, often just after its election. It checks no liveness.
+//! Unlike the [swarm](super::swarm), each run combines membership changes, snapshots, crashes and
+//! slow disks, and aims most faults at the leader, often just after its election. It checks no
+//! liveness.
 
 use core::time::Duration;
 
@@ -27,7 +29,8 @@ const OPERATIONS: usize = 2_000;
 ///
 /// # Errors
 ///
-/// The first [`Violation`] of the specification, even if another invariant is violated earlier. If there is none, the first of those.
+/// The first [`Violation`] of the specification, even if another invariant is violated earlier. If
+/// there is none, the first of those.
 pub fn run(seed: u64) -> Result<Counts, Violation> {
     let (world, random) = cluster(seed);
     finish(world, random).map_err(|first| {
@@ -47,7 +50,8 @@ fn finish(mut world: World, mut random: Random) -> Result<Counts, Violation> {
         .unwrap_or_default())
 }
 
-/// The beginning of the same run, as lines of JSON for `spec/proof/sample.py`. It ends soon after this number of actions.
+/// The beginning of the same run, as lines of JSON for `spec/proof/sample.py`. It ends soon after
+/// this number of actions.
 ///
 /// # Errors
 ///
@@ -106,7 +110,8 @@ fn leaders(world: &World) -> impl Iterator<Item = NodeId> {
     world.node_ids().filter(leads)
 }
 
-/// Waits for a while or until a node is elected, and then injects a fault, ends the faults or makes a request.
+/// Waits for a while or until a node is elected, and then injects a fault, ends the faults or makes
+/// a request.
 fn operate(world: &mut World, random: &mut Random) -> Result<(), Violation> {
     let elections = world.stats().leaderships;
     let until = world.now() + T / 20 * random.below(10) as u32;
@@ -178,7 +183,8 @@ fn inject(
     Ok(())
 }
 
-/// A change that fits the leader's configuration. Members are removed less often than others are added, so that most clusters stay large.
+/// A change that fits the leader's configuration. Members are removed less often than others are
+/// added, so that most clusters stay large.
 fn change(world: &World, random: &mut Random, leader: NodeId, node: NodeId) -> Change {
     let members = world.state(leader).map(|state| state.membership());
     let is_voter =

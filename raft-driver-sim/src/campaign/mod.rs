@@ -1,5 +1,5 @@
-//! The tests that this project runs on its own code, through the `raft-sim` binary. An application needs none of them, so they are compiled
-//! only with the feature `campaign`.
+//! The tests that this project runs on its own code, through the `raft-sim` binary. An application
+//! needs none of them, so they are compiled only with the feature `campaign`.
 //!
 //! | module | what it runs |
 //! |---|---|

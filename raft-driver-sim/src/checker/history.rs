@@ -1,4 +1,5 @@
-//! Checks votes, leaderships, heartbeats and disk writes against everything that happened earlier in the run.
+//! Checks votes, leaderships, heartbeats and disk writes against everything that happened earlier
+//! in the run.
 
 use core::time::Duration;
 
@@ -11,7 +12,8 @@ use super::{Checker, Invariant, leases, transfer};
 use crate::settings::lease;
 use crate::time::{LocalTime, Time};
 
-/// Checks a write of `next` over `durable`: the term must not decrease, and a vote must not change within its term.
+/// Checks a write of `next` over `durable`: the term must not decrease, and a vote must not change
+/// within its term.
 pub(crate) fn persists(
     checker: &mut Checker,
     time: Time,
@@ -32,7 +34,8 @@ pub(crate) fn persists(
     }
 }
 
-/// Checks an outgoing message. Everything that it depends on must be durable, or a crash could make the sender contradict it.
+/// Checks an outgoing message. Everything that it depends on must be durable, or a crash could make
+/// the sender contradict it.
 pub(crate) fn sent(
     checker: &mut Checker,
     time: Time,
@@ -92,7 +95,8 @@ pub(crate) fn sent(
     }
 }
 
-/// Checks a heartbeat or `AppendEntries` request: the sender won the term, and read its clock for the round before sending.
+/// Checks a heartbeat or `AppendEntries` request: the sender won the term, and read its clock for
+/// the round before sending.
 fn round_sent(
     checker: &mut Checker,
     time: Time,
@@ -143,7 +147,8 @@ fn voted(checker: &mut Checker, time: Time, index: usize, term: Term, vote: Node
     }
 }
 
-/// Checks a newly elected leader: its term has no other leader, its own vote is durable, and no earlier lease is still in force.
+/// Checks a newly elected leader: its term has no other leader, its own vote is durable, and no
+/// earlier lease is still in force.
 pub(crate) fn gained(
     checker: &mut Checker,
     time: Time,
@@ -180,7 +185,8 @@ pub(crate) fn gained(
     leases::check_predecessors_stopped(checker, time, index, term, clocks);
 }
 
-/// Records a loss of leadership. The former leader's application may still need time to stop, unless a transfer declared it stopped.
+/// Records a loss of leadership. The former leader's application may still need time to stop,
+/// unless a transfer declared it stopped.
 pub(crate) fn lost(
     checker: &mut Checker,
     time: Time,

@@ -1,4 +1,5 @@
-//! Checks that leases never overlap. Each lease is measured on the clock of the leader that holds it.
+//! Checks that leases never overlap. Each lease is measured on the clock of the leader that holds
+//! it.
 
 use core::time::Duration;
 
@@ -9,19 +10,23 @@ use super::{Checker, Invariant};
 use crate::settings::lease;
 use crate::time::{LocalTime, Time};
 
-/// How long after the start of a confirmed round no other node can become leader, measured on the leader's clock.
+/// How long after the start of a confirmed round no other node can become leader, measured on the
+/// leader's clock.
 ///
-/// A voter that acknowledges the round refuses to vote for its minimum election timeout T. With 1 % drift on both clocks, at least 99/101
-/// of T passes on the leader's clock. A voter acknowledges the round only if that covers the leader's lease.
+/// A voter that acknowledges the round refuses to vote for its minimum election timeout T. With 1 %
+/// drift on both clocks, at least 99/101 of T passes on the leader's clock. A voter acknowledges
+/// the round only if that covers the leader's lease.
 fn exclusive_period(checker: &Checker, index: usize) -> Duration {
     let exclusive_period = checker.shortest_timeout * 99 / 101;
     lease(&checker.options[index]).map_or(exclusive_period, |lease| lease.max(exclusive_period))
 }
 
-/// Checks a round that a majority has confirmed. `ends` is the end of the lease on the leader's clock.
+/// Checks a round that a majority has confirmed. `ends` is the end of the lease on the leader's
+/// clock.
 ///
-/// This checks the whole period in which no other node may lead. That is longer than the lease, and the remainder gives the application
-/// time to stop. The period takes effect only now and clocks never go back, so it is enough to check the other leaders once.
+/// This checks the whole period in which no other node may lead. That is longer than the lease, and
+/// the remainder gives the application time to stop. The period takes effect only now and clocks
+/// never go back, so it is enough to check the other leaders once.
 pub(crate) fn confirmed(
     checker: &mut Checker,
     time: Time,
@@ -65,7 +70,8 @@ pub(crate) fn confirmed(
     }
 }
 
-/// Checks that the applications of all earlier leaders have had time to stop when a new leader is elected.
+/// Checks that the applications of all earlier leaders have had time to stop when a new leader is
+/// elected.
 pub(super) fn check_predecessors_stopped(
     checker: &mut Checker,
     time: Time,

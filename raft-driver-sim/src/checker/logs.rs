@@ -10,7 +10,8 @@ use crate::time::Time;
 
 type Entry = raft_core::engine::Entry<u64>;
 
-/// How many committed entries the checker remembers. The limit keeps its memory bounded in long runs.
+/// How many committed entries the checker remembers. The limit keeps its memory bounded in long
+/// runs.
 const MAX_REMEMBERED_ENTRIES: usize = 1 << 16;
 
 /// The entries that any node has written or applied.
@@ -20,7 +21,8 @@ pub(crate) struct Logs {
     written: BTreeMap<(LogIndex, Term), (Entry, Term)>,
     /// The last committed entry that was dropped from `committed`.
     forgotten: LogIndex,
-    /// The committed entries after `forgotten`, each with a term in or before which it was committed.
+    /// The committed entries after `forgotten`, each with a term in or before which it was
+    /// committed.
     committed: VecDeque<(Entry, Term)>,
 }
 
@@ -44,8 +46,8 @@ impl Logs {
     }
 }
 
-/// Log matching: "if two logs contain an entry with the same index and term, then the logs are identical in all entries up
-/// through the given index."
+/// Log matching: "if two logs contain an entry with the same index and term, then the logs are
+/// identical in all entries up through the given index."
 pub(crate) fn wrote(
     checker: &mut Checker,
     time: Time,
@@ -82,8 +84,9 @@ pub(crate) fn wrote(
     }
 }
 
-/// State machine safety: "if a server has applied a log entry at a given index to its state machine, no other server will
-/// ever apply a different log entry for the same index." `term` is the current term of the node.
+/// State machine safety: "if a server has applied a log entry at a given index to its state
+/// machine, no other server will ever apply a different log entry for the same index." `term` is
+/// the current term of the node.
 pub(crate) fn applied(
     checker: &mut Checker,
     time: Time,
@@ -136,8 +139,9 @@ pub(crate) fn read_served(
     }
 }
 
-/// Leader completeness: "if a log entry is committed in a given term, then that entry will be present in the logs of the leaders for all
-/// higher-numbered terms." This is why a committed entry is never lost. A leader of a lower term need not have the entry.
+/// Leader completeness: "if a log entry is committed in a given term, then that entry will be
+/// present in the logs of the leaders for all higher-numbered terms." This is why a committed entry
+/// is never lost. A leader of a lower term need not have the entry.
 pub(super) fn leader_completeness(checker: &mut Checker, time: Time, index: usize, state: &State) {
     let Some(log) = state.log() else {
         return;

@@ -1,7 +1,8 @@
-//! The invariant checker. It observes every step and every action of every node, and stops the run at the first violation.
+//! The invariant checker. It observes every step and every action of every node, and stops the run
+//! at the first violation.
 //!
-//! It remembers the votes and leaders of all past terms. Checking that no term ever had two leaders finds bugs that a check of only the
-//! current leaders would miss.
+//! It remembers the votes and leaders of all past terms. Checking that no term ever had two leaders
+//! finds bugs that a check of only the current leaders would miss.
 
 pub(crate) mod history;
 pub(crate) mod leases;
@@ -37,7 +38,8 @@ use crate::time::{LocalTime, Time};
 
 /// A property that must hold in every run, whatever faults are injected.
 ///
-/// T is the minimum election timeout, and L is the duration of a lease. Sections and figures are those of the Raft paper.
+/// T is the minimum election timeout, and L is the duration of a lease. Sections and figures are
+/// those of the Raft paper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Invariant {
@@ -45,31 +47,40 @@ pub enum Invariant {
     OneLeaderPerTerm,
     /// A voter votes for at most one candidate in a term.
     VoteOncePerTerm,
-    /// A majority of distinct voters elected each leader, and acknowledged each heartbeat round that the leader treats as confirmed.
+    /// A majority of distinct voters elected each leader, and acknowledged each heartbeat round
+    /// that the leader treats as confirmed.
     QuorumBacked,
-    /// A node's term never decreases, even across a restart. No message carries a higher term than its sender has reached.
+    /// A node's term never decreases, even across a restart. No message carries a higher term than
+    /// its sender has reached.
     TermMonotone,
-    /// Everything that a message depends on is durable before it is sent. A restarted node has exactly the state that is on its disk.
+    /// Everything that a message depends on is durable before it is sent. A restarted node has
+    /// exactly the state that is on its disk.
     Durability,
     /// A vote never changes within a term.
     VoteImmutable,
     /// The log of a candidate is at least as up-to-date as the logs of its voters (section 5.4.1).
     UpToDateGrant,
-    /// Handling a pre-vote request does not change the receiver's term, vote or role. It postpones a campaign at most once.
+    /// Handling a pre-vote request does not change the receiver's term, vote or role. It postpones
+    /// a campaign at most once.
     PreVotePure,
     /// Roles and terms change only in the ways that the Raft paper and thesis allow.
     Transitions,
     /// The core's own consistency check, [`State::check`], passes.
     State,
-    /// A node ignores candidates while its leader may still be alive, except during a leadership transfer.
+    /// A node ignores candidates while its leader may still be alive, except during a leadership
+    /// transfer.
     Stickiness,
-    /// A leader steps down when no majority has responded for [`Config::quorum_window`](raft_core::Config::quorum_window) on its clock.
+    /// A leader steps down when no majority has responded for
+    /// [`Config::quorum_window`](raft_core::Config::quorum_window) on its clock.
     CheckQuorum,
-    /// Timers are set to the durations that the protocol specifies, and only the specified events reset the election timer.
+    /// Timers are set to the durations that the protocol specifies, and only the specified events
+    /// reset the election timer.
     Timers,
-    /// Within a step, leadership is gained after the `Persist` action and given up before it. Gains and losses alternate.
+    /// Within a step, leadership is gained after the `Persist` action and given up before it. Gains
+    /// and losses alternate.
     LeadershipOrder,
-    /// If two logs have an entry with the same index and term, they are identical up to that entry (Figure 3).
+    /// If two logs have an entry with the same index and term, they are identical up to that entry
+    /// (Figure 3).
     LogMatching,
     /// No two nodes apply different entries at one index (Figure 3).
     StateMachineSafety,
@@ -79,11 +90,13 @@ pub enum Invariant {
     PromptHeartbeats,
     /// A read observes everything that was committed before it began (section 8).
     LinearizableReads,
-    /// No two nodes hold a valid lease at the same time, and no node becomes leader before an earlier leader's application has had time to
-    /// stop. That time ends T, less clock drift, after the start of the earlier leader's last confirmed round, or T - L after it started a
-    /// transfer without `stopped`.
+    /// No two nodes hold a valid lease at the same time, and no node becomes leader before an
+    /// earlier leader's application has had time to stop. That time ends T, less clock drift, after
+    /// the start of the earlier leader's last confirmed round, or T - L after it started a transfer
+    /// without `stopped`.
     OneLease,
-    /// Each step of a node with a log, and each action that its driver executes, is allowed by the specification whose safety is proved.
+    /// Each step of a node with a log, and each action that its driver executes, is allowed by the
+    /// specification whose safety is proved.
     Specification,
 }
 
@@ -120,7 +133,8 @@ impl fmt::Display for Violation {
 
 impl core::error::Error for Violation {}
 
-/// What the checker remembers about one node: its state after the last step, and the relevant parts of its history.
+/// What the checker remembers about one node: its state after the last step, and the relevant parts
+/// of its history.
 #[derive(Clone, Copy, Debug)]
 struct NodeRecord {
     term: Term,
@@ -128,7 +142,8 @@ struct NodeRecord {
     kind: RoleKind,
     in_part_one: bool,
     paused: bool,
-    /// When this follower last began to refuse votes, because it heard from its leader, granted a vote or started.
+    /// When this follower last began to refuse votes, because it heard from its leader, granted a
+    /// vote or started.
     contact: Option<LocalTime>,
     /// The newest round that this node has received in its current term.
     heard: Round,
@@ -145,10 +160,11 @@ struct NodeRecord {
     /// The newest round for which this leader read its clock.
     round: Round,
     round_term: Term,
-    /// A term that this node led, and the time on its clock until which no other node may lead. This survives a crash, because the leader's
-    /// application may keep running.
+    /// A term that this node led, and the time on its clock until which no other node may lead.
+    /// This survives a crash, because the leader's application may keep running.
     exclusive_until: Option<(Term, LocalTime)>,
-    /// The term and number of the newest round that it acknowledged as a follower. This survives a crash.
+    /// The term and number of the newest round that it acknowledged as a follower. This survives a
+    /// crash.
     acknowledged: (Term, Round),
     /// Whether it has produced a heartbeat response that has not been sent yet.
     owes_response: bool,
@@ -233,7 +249,8 @@ impl Checker {
         self.violation.as_ref()
     }
 
-    /// Tells the checker of the specification what a node has done. After a violation, its state means nothing.
+    /// Tells the checker of the specification what a node has done. After a violation, its state
+    /// means nothing.
     pub(crate) fn conform(
         &mut self,
         time: Time,
@@ -254,7 +271,8 @@ impl Checker {
         self.check_leases = false;
     }
 
-    /// Checks that a restarted node has the term and vote that are on its disk, and resets what the checker knows of its volatile state.
+    /// Checks that a restarted node has the term and vote that are on its disk, and resets what the
+    /// checker knows of its volatile state.
     pub(crate) fn restored(
         &mut self,
         time: Time,

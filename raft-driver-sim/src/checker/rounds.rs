@@ -1,4 +1,5 @@
-//! Checks a leader's heartbeat rounds, and that check-quorum makes it step down when it loses its majority.
+//! Checks a leader's heartbeat rounds, and that check-quorum makes it step down when it loses its
+//! majority.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use raft_core::{Action, Leadership, Membership, NodeId, Term};
 use super::{Checker, Invariant, Step};
 use crate::time::{LocalTime, Time};
 
-/// The rounds of a leader within the check-quorum window, and the time on its clock when each began.
+/// The rounds of a leader within the check-quorum window, and the time on its clock when each
+/// began.
 pub(super) type Rounds = VecDeque<(Round, LocalTime)>;
 
 /// How long a leader may go without responses from a majority before it must step down.
@@ -20,7 +22,8 @@ pub(super) fn quorum_window(checker: &Checker, index: usize) -> Duration {
     options.election_timeout * 2 + options.heartbeat_interval / 2
 }
 
-/// Records the time on the leader's clock at which a round starts, and checks that round numbers increase.
+/// Records the time on the leader's clock at which a round starts, and checks that round numbers
+/// increase.
 pub(crate) fn round_started(
     checker: &mut Checker,
     time: Time,
@@ -58,7 +61,8 @@ pub(crate) fn round_started(
     rounds.push_back((round, local));
 }
 
-/// Checks that a majority of the voters in `members` voted for a new leader, or acknowledged a confirmed round.
+/// Checks that a majority of the voters in `members` voted for a new leader, or acknowledged a
+/// confirmed round.
 pub(crate) fn majority(
     checker: &mut Checker,
     time: Time,
@@ -85,8 +89,8 @@ pub(crate) fn majority(
     }
 }
 
-/// Checks that the check-quorum timer is reset only by a round that began after the previous reset. A response to an older round does not
-/// show that the majority is still reachable.
+/// Checks that the check-quorum timer is reset only by a round that began after the previous reset.
+/// A response to an older round does not show that the majority is still reachable.
 pub(super) fn quorum_renewed(checker: &mut Checker, time: Time, index: usize, step: &Step<'_>) {
     if step.state.role().kind() != RoleKind::Leader || !step.sets_election_timer() {
         return;
@@ -114,7 +118,8 @@ pub(crate) fn election_timer_set(checker: &mut Checker, index: usize, local: Loc
     checker.seen[index].quorum_since = local;
 }
 
-/// Checks a node that has nothing left to do: it owes no heartbeat response, and it has stepped down if it lost its majority.
+/// Checks a node that has nothing left to do: it owes no heartbeat response, and it has stepped
+/// down if it lost its majority.
 pub(crate) fn turn_ended(checker: &mut Checker, time: Time, index: usize, local: LocalTime) {
     let seen = checker.seen[index];
     if seen.owes_response {

@@ -1,4 +1,5 @@
-//! Checks a single step in isolation. The explorer uses this, because its states have no history and no clocks.
+//! Checks a single step in isolation. The explorer uses this, because its states have no history
+//! and no clocks.
 
 use raft_core::message::Round;
 use raft_core::state::{Role, State};
@@ -7,7 +8,8 @@ use super::{Checker, Invariant, NodeRecord, Step, transfer, transitions};
 use crate::settings::Settings;
 use crate::time::Time;
 
-/// Checks one step from the state `before`, assuming that clocks and the other nodes are consistent with that state.
+/// Checks one step from the state `before`, assuming that clocks and the other nodes are consistent
+/// with that state.
 pub(crate) fn check_alone(
     settings: &Settings,
     index: usize,

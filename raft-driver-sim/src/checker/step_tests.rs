@@ -1,4 +1,5 @@
-//! Tests of the single-step checks. The checker must accept the steps of a real node, and reject falsified versions of them.
+//! Tests of the single-step checks. The checker must accept the steps of a real node, and reject
+//! falsified versions of them.
 
 use core::time::Duration;
 

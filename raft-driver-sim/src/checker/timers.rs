@@ -1,7 +1,9 @@
-//! Checks that timers have the right durations, and that only the permitted events reset the election timer.
+//! Checks that timers have the right durations, and that only the permitted events reset the
+//! election timer.
 //!
-//! A follower's election timeout has two parts. During part one, which lasts T, it assumes that its leader is alive and refuses votes. Part
-//! two ends with a campaign. Leases are safe only if part one is never cut short while one depends on it.
+//! A follower's election timeout has two parts. During part one, which lasts T, it assumes that its
+//! leader is alive and refuses votes. Part two ends with a campaign. Leases are safe only if part
+//! one is never cut short while one depends on it.
 
 use core::time::Duration;
 
@@ -14,8 +16,8 @@ use super::step::{Broken, Step, ensure};
 use super::{Invariant, NodeRecord};
 use crate::time::LocalTime;
 
-/// Whether the step receives a new round from the current leader. The checker tracks rounds itself, because a faulty node could forget
-/// them.
+/// Whether the step receives a new round from the current leader. The checker tracks rounds itself,
+/// because a faulty node could forget them.
 pub(super) fn receives_new_round(before: &NodeRecord, step: &Step<'_>) -> bool {
     step.leaders_round().is_some_and(|(from, term, round)| {
         step.state.current_term() == term
@@ -38,7 +40,8 @@ pub(super) fn heard(before: &NodeRecord, step: &Step<'_>) -> Round {
     }
 }
 
-/// Whether the node accepts a pre-vote response in which the leader of its term says that it is still leading.
+/// Whether the node accepts a pre-vote response in which the leader of its term says that it is
+/// still leading.
 pub(super) fn leader_responds(before: &NodeRecord, step: &Step<'_>) -> bool {
     let Some((from, Message::RequestPreVoteResponse(response))) = step.message() else {
         return false;
@@ -101,8 +104,9 @@ fn grants_first_vote(before: &NodeRecord, step: &Step<'_>) -> bool {
     }
 }
 
-/// Whether the step starts part one of the election timeout. That happens on a heartbeat, on the leader's response to a pre-vote, on
-/// the first vote granted in a term, and when a leader steps down because of a higher term or a stalled log.
+/// Whether the step starts part one of the election timeout. That happens on a heartbeat, on the
+/// leader's response to a pre-vote, on the first vote granted in a term, and when a leader steps
+/// down because of a higher term or a stalled log.
 fn starts_part_one(before: &NodeRecord, step: &Step<'_>) -> bool {
     let was_leader = before.kind == RoleKind::Leader && step.state.current_term() > before.term;
     was_leader
@@ -122,9 +126,9 @@ pub(super) fn contact(before: &NodeRecord, step: &Step<'_>) -> Option<LocalTime>
     }
 }
 
-/// Checks the rule for followers in Figure 2: only a heartbeat from the current leader or granting a vote postpones an election. Apart from
-/// that, a node that keeps its role sets its election timer only after the timer has fired, when it is released from part one, and once for
-/// a rival.
+/// Checks the rule for followers in Figure 2: only a heartbeat from the current leader or granting
+/// a vote postpones an election. Apart from that, a node that keeps its role sets its election
+/// timer only after the timer has fired, when it is released from part one, and once for a rival.
 pub(super) fn check_postponing(
     before: &NodeRecord,
     after: &NodeRecord,
@@ -173,14 +177,15 @@ pub(super) fn check_postponing(
     )
 }
 
-/// Whether a node with a log declines to campaign for now. A witness or paused node campaigns later if no other node can, and a learner may
-/// have become a voter by then.
+/// Whether a node with a log declines to campaign for now. A witness or paused node campaigns later
+/// if no other node can, and a learner may have become a voter by then.
 fn may_campaign_later(step: &Step<'_>) -> bool {
     let refuses = |action: &Action| matches!(action, Action::Report(Report::NoCampaign { .. }));
     step.state.log().is_some() && step.actions.iter().any(refuses)
 }
 
-/// Whether the step starts a leadership transfer while the application may still be running under the lease.
+/// Whether the step starts a leadership transfer while the application may still be running under
+/// the lease.
 fn transfers_unstopped(step: &Step<'_>) -> bool {
     let takes_lease = matches!(step.state.role(), Role::Leader(leader) if leader.takes_lease);
     let unstopped = step
@@ -189,7 +194,8 @@ fn transfers_unstopped(step: &Step<'_>) -> bool {
     unstopped && takes_lease && step.config.lease().is_some()
 }
 
-/// Whether the step may reset the check-quorum timer, because it confirms a round, wins an election or starts a transfer.
+/// Whether the step may reset the check-quorum timer, because it confirms a round, wins an election
+/// or starts a transfer.
 fn renews_quorum(step: &Step<'_>) -> bool {
     if matches!(step.state.role(), Role::Leader(leader) if !leader.takes_lease) {
         return true;

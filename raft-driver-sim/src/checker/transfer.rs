@@ -1,4 +1,5 @@
-//! Checks leadership transfers (section 3.10 of the Raft thesis). A transfer bypasses leader stickiness, so only its target may use it.
+//! Checks leadership transfers (section 3.10 of the Raft thesis). A transfer bypasses leader
+//! stickiness, so only its target may use it.
 
 use core::time::Duration;
 
@@ -118,7 +119,8 @@ pub(crate) fn timeout_now_sent(
     }
 }
 
-/// Checks a vote request that overrides leader stickiness. Only the target of a transfer may send one.
+/// Checks a vote request that overrides leader stickiness. Only the target of a transfer may send
+/// one.
 pub(super) fn overrides_stickiness(checker: &mut Checker, time: Time, index: usize, term: Term) {
     if transfer_to(checker, index, term).is_none() {
         checker.violate(time, index, Invariant::Stickiness, || {

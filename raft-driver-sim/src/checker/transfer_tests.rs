@@ -8,7 +8,8 @@ use super::step_tests::{leader, take, watching};
 use super::tests::{NOW, at, broken, vote};
 use super::{Checker, Invariant, Step, history, leases, rounds, transitions};
 
-/// Node 0 leads term 1. Its round of 0 ms is confirmed, and it begins a transfer to node 1 at 20 ms.
+/// Node 0 leads term 1. Its round of 0 ms is confirmed, and it begins a transfer to node 1 at
+/// 20 ms.
 fn start_transfer(stopped: bool) -> Checker {
     let mut raft = leader();
     let mut checker = watching(&raft, at(0));

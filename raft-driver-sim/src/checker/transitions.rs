@@ -1,4 +1,5 @@
-//! Checks a single step: its state transition must have a legitimate cause, and its actions must be in a safe order.
+//! Checks a single step: its state transition must have a legitimate cause, and its actions must be
+//! in a safe order.
 
 use raft_core::config::Protocol;
 use raft_core::state::RoleKind;
@@ -104,7 +105,8 @@ fn responds_to_heartbeat(step: &Step<'_>) -> bool {
         && step.actions.iter().any(is_response)
 }
 
-/// Whether this transition is allowed by Figure 4 of the paper, extended with a pre-vote phase before candidacy.
+/// Whether this transition is allowed by Figure 4 of the paper, extended with a pre-vote phase
+/// before candidacy.
 fn may_change(before: &NodeRecord, after: &NodeRecord, step: &Step<'_>) -> bool {
     use RoleKind::{Candidate, Follower, Leader, PreCandidate};
     let plain = step.config.protocol() == Protocol::Plain;
@@ -114,7 +116,8 @@ fn may_change(before: &NodeRecord, after: &NodeRecord, step: &Step<'_>) -> bool 
     if after.term > before.term {
         let next = before.term.next() == Some(after.term);
         return match (before.kind, after.kind) {
-            // A node adopts any higher term that it sees, except that of a pre-vote request, which no node has entered yet.
+            // A node adopts any higher term that it sees, except that of a pre-vote request, which
+            // no node has entered yet.
             (_, Follower) => match (message, step.event) {
                 (Some(Message::RequestPreVote(_)), _) => false,
                 (Some(message), _) => message.term() == after.term,
@@ -170,7 +173,8 @@ fn gives_up(step: &Step<'_>) -> bool {
     step.fired(Timer::Election) && step.state.current_term() == Term::MAX
 }
 
-/// Checks that a node sends messages and acts as leader only after the step's `Persist`, and gives up leadership before it.
+/// Checks that a node sends messages and acts as leader only after the step's `Persist`, and gives
+/// up leadership before it.
 fn check_order(actions: &[Action]) -> Result<(), Broken> {
     let is_persist = |action: &Action| matches!(action, Action::Persist(_));
     let Some(persist) = actions.iter().position(is_persist) else {

@@ -1,7 +1,7 @@
 //! Where machines are, and what their names resolve to.
 //!
-//! A node id, a name and an IP address are three different things. Only the real transport can tell them apart, because the model in
-//! `packets.rs` delivers by node id.
+//! A node id, a name and an IP address are three different things. Only the real transport can tell
+//! them apart, because the model in `packets.rs` delivers by node id.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -25,7 +25,8 @@ pub(super) fn name(node: NodeId) -> String {
 pub(super) struct Addresses {
     /// By machine. The name of a node resolves to the machine with its id.
     current: Vec<SocketAddr>,
-    /// For a machine and a node id, the outdated address in that machine's DNS cache, and when it expires.
+    /// For a machine and a node id, the outdated address in that machine's DNS cache, and when it
+    /// expires.
     cached: BTreeMap<(NodeId, NodeId), (SocketAddr, Time)>,
     behind_nat: Option<NodeId>,
     /// The machines at a site that reach only each other.
@@ -93,7 +94,8 @@ impl Addresses {
         cached.map_or(self.of(node), |cached| cached.0)
     }
 
-    /// Makes a machine keep the address that it now has for a name. With `None`, it keeps it even through [`flush`](Self::flush).
+    /// Makes a machine keep the address that it now has for a name. With `None`, it keeps it even
+    /// through [`flush`](Self::flush).
     pub(super) fn cache(
         &mut self,
         machine: NodeId,

@@ -1,7 +1,8 @@
 //! Checks that all members agree on what is committed.
 //!
-//! Comparing state machines is not enough. Entries without a command never reach them, so two members can have equal states and still
-//! disagree about who votes, or about which disk belongs to a node id. Such a difference may cause harm only much later.
+//! Comparing state machines is not enough. Entries without a command never reach them, so two
+//! members can have equal states and still disagree about who votes, or about which disk belongs to
+//! a node id. Such a difference may cause harm only much later.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,18 +17,21 @@ pub(super) struct Agreement {
     /// The highest commit index that any leader has had.
     commit: LogIndex,
     terms: BTreeMap<LogIndex, Term>,
-    /// The term of the member that first had the last of them. Every leader of a later term must have that entry.
+    /// The term of the member that first had the last of them. Every leader of a later term must
+    /// have that entry.
     committed_in: Term,
     /// Digests of the membership, the addresses and the incarnations.
     records: BTreeMap<LogIndex, u64>,
-    /// The ids of the disks that have been checked. `compared` holds each node's disk id and the last entry that was compared.
+    /// The ids of the disks that have been checked. `compared` holds each node's disk id and the
+    /// last entry that was compared.
     disks: BTreeSet<u64>,
     compared: BTreeMap<NodeId, (u64, LogIndex)>,
 }
 
 impl Agreement {
-    /// The last entry that any member has treated as committed. A leader's core is further, because it counts entries that it has yet to
-    /// sync. It acts on that only after the sync, so a crash can still undo it.
+    /// The last entry that any member has treated as committed. A leader's core is further, because
+    /// it counts entries that it has yet to sync. It acts on that only after the sync, so a crash
+    /// can still undo it.
     pub(super) fn commit(&self) -> LogIndex {
         self.terms.keys().next_back().copied().unwrap_or_default()
     }
@@ -36,7 +40,8 @@ impl Agreement {
         self.terms.get(&entry.index) == Some(&entry.term)
     }
 
-    /// Restarts the comparison for a new process. A disk that a test has prepared may hold entries that no leader of this run committed.
+    /// Restarts the comparison for a new process. A disk that a test has prepared may hold entries
+    /// that no leader of this run committed.
     pub(super) fn started(&mut self, node: NodeId, member: &Member) {
         self.compared.remove(&node);
         if self.disks.insert(member.disk().unwrap_or_default()) {
@@ -44,7 +49,8 @@ impl Agreement {
         }
     }
 
-    /// Only a leader may commit. Call this after each output, because a leader may step down within its turn.
+    /// Only a leader may commit. Call this after each output, because a leader may step down within
+    /// its turn.
     pub(super) fn check_commit(&mut self, node: NodeId, member: &Member) -> Result<(), String> {
         let state = member.state();
         let known = self.commit;
@@ -62,7 +68,8 @@ impl Agreement {
         ))
     }
 
-    /// A leader that lacks a committed entry has lost it, even if it never commits another one in its place.
+    /// A leader that lacks a committed entry has lost it, even if it never commits another one in
+    /// its place.
     fn check_leader_is_complete(&self, node: NodeId, state: &State) -> Result<(), String> {
         let is_later_leader =
             matches!(state.role(), Role::Leader(_)) && state.current_term() > self.committed_in;
@@ -79,7 +86,8 @@ impl Agreement {
         }
     }
 
-    /// Compares what a member has committed since the last call with what the others have committed at the same indexes.
+    /// Compares what a member has committed since the last call with what the others have committed
+    /// at the same indexes.
     pub(super) fn compare(&mut self, node: NodeId, member: &Member) -> Result<(), String> {
         let state = member.state();
         let disk = member.disk().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The state machine of the swarm and of the search. One type serves for both kinds of ledger, so that a cluster can mix them, and so
-//! that the simulator is not compiled twice.
+//! The state machine of the swarm and of the search. One type serves for both kinds of ledger, so
+//! that a cluster can mix them, and so that the simulator is not compiled twice.
 
 use std::io::{self, Read};
 
@@ -19,7 +19,8 @@ use super::releases::{Annotated, Release};
 use super::setup::Setup;
 use crate::world::Observer;
 
-/// A progress record holds a part of a session, of at most a packet, or the rest of the progress, which is shorter than this.
+/// A progress record holds a part of a session, of at most a packet, or the rest of the progress,
+/// which is shorter than this.
 const RECORD_OVERHEAD: usize = 256;
 
 #[derive(Debug)]

@@ -1,7 +1,8 @@
 //! The order in which commands were applied, for checking the history of any state machine.
 //!
-//! Every member applies every command, so the same command is seen many times. Its first application on any node fixes its position and
-//! its result, and all later ones must have the same result.
+//! Every member applies every command, so the same command is seen many times. Its first
+//! application on any node fixes its position and its result, and all later ones must have the same
+//! result.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,8 @@ impl AppliedCommands {
         &self.results
     }
 
-    /// Records the commands that a member has applied. Fails if one of them had a different result before.
+    /// Records the commands that a member has applied. Fails if one of them had a different result
+    /// before.
     pub(crate) fn record<A: Serialize>(
         &mut self,
         outcomes: &[Outcome<A>],
@@ -68,7 +70,8 @@ impl AppliedCommands {
     }
 }
 
-/// Encodes a result so that it can be compared, because its type need not implement `PartialEq`. The order of a map does not count.
+/// Encodes a result so that it can be compared, because its type need not implement `PartialEq`.
+/// The order of a map does not count.
 pub(crate) fn encode_result(result: &impl Serialize) -> Result<Vec<u8>, (Promise, String)> {
     let shape = as_old_binary(|| Shape::of(result))
         .map_err(|error| (Promise::Answers, error.to_string()))?;

@@ -1,7 +1,7 @@
 //! Checks that a member claims nothing that a power cut could take back.
 //!
-//! A false claim does harm only if the power fails at the right moment, and more faults follow. So these checks compare each claim
-//! with the stable storage at once.
+//! A false claim does harm only if the power fails at the right moment, and more faults follow. So
+//! these checks compare each claim with the stable storage at once.
 
 use raft_core::{LogIndex, NodeId};
 use raft_replica::files::stored_counter;
@@ -15,7 +15,8 @@ pub(super) type Counter = (u64, u64);
 
 const PLACEHOLDER_MAGIC: &[u8] = b"raftgap1";
 
-/// Whether a checkpoint from this lane takes the place of a damaged export. It claims no state, but marks the database as missing.
+/// Whether a checkpoint from this lane takes the place of a damaged export. It claims no state, but
+/// marks the database as missing.
 pub(super) fn replaces_rejected_export(member: &Member, lane: Lane) -> bool {
     let (names, bits) = member.markers();
     let bit = names.iter().position(|name| *name == "ExportRejected");
@@ -23,7 +24,8 @@ pub(super) fn replaces_rejected_export(member: &Member, lane: Lane) -> bool {
 }
 
 impl Hosts<'_> {
-    /// The counter that the stable storage of `node` has for its own disk, or else for that of a peer.
+    /// The counter that the stable storage of `node` has for its own disk, or else for that of a
+    /// peer.
     pub(super) fn stored_counter(&self, node: NodeId, peer: Option<NodeId>) -> Option<Counter> {
         stored_counter(&self.disk(node).stable_content("disk")?, peer)
     }
@@ -45,8 +47,9 @@ impl Hosts<'_> {
         }
     }
 
-    /// The last entry of a snapshot that a single job has written, which began after this many files were created. A download takes
-    /// several jobs. A placeholder does not count, because it claims no state.
+    /// The last entry of a snapshot that a single job has written, which began after this many
+    /// files were created. A download takes several jobs. A placeholder does not count, because it
+    /// claims no state.
     pub(super) fn snapshot_written(&self, node: NodeId, files_before: u64) -> Option<LogIndex> {
         let index = |name: &String| {
             let (index, term) = name.strip_prefix("snapshots/")?.split_once('-')?;

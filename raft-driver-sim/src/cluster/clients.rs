@@ -1,8 +1,9 @@
 //! The commands and reads of a run, and the check of their history for any state machine.
 //!
-//! Commands are ordered by when they were first applied on any node. The history is linearizable if each response matches a distinct
-//! command that was applied after the request, and each read sees every entry that any node had applied when the read began. A
-//! command that gets its result must also have been applied before all later ones of its session.
+//! Commands are ordered by when they were first applied on any node. The history is linearizable if
+//! each response matches a distinct command that was applied after the request, and each read sees
+//! every entry that any node had applied when the read began. A command that gets its result must
+//! also have been applied before all later ones of its session.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -31,7 +32,8 @@ pub(crate) struct Clients {
     history: AppliedCommands,
     /// The positions in `history` that have been matched to a response.
     matched: BTreeSet<usize>,
-    /// Whether the state machine submits commands of its own, in which case more commands are applied than clients submitted.
+    /// Whether the state machine submits commands of its own, in which case more commands are
+    /// applied than clients submitted.
     has_alarms: bool,
     /// The last request that any node has applied.
     applied: LogIndex,
@@ -199,8 +201,9 @@ impl Clients {
         Ok(())
     }
 
-    /// Matches a response to the earliest unmatched command with this result, which leaves the most choice for later responses. Commands are
-    /// numbered as they are sent, so only one that was abandoned can have run after a higher number.
+    /// Matches a response to the earliest unmatched command with this result, which leaves the most
+    /// choice for later responses. Commands are numbered as they are sent, so only one that was
+    /// abandoned can have run after a higher number.
     fn acknowledge(&mut self, command: &Command, result: &[u8]) -> Result<(), Broken> {
         let results = self.history.results();
         let overtaken = &self.history.overtaken;

@@ -10,19 +10,23 @@ pub(super) struct Content {
     pub(super) users: usize,
     cached: Vec<u8>,
     stable: Vec<u8>,
-    /// The length that was allocated without being written. It takes no memory, cannot be read, and is durable at once.
+    /// The length that was allocated without being written. It takes no memory, cannot be read, and
+    /// is durable at once.
     pub(super) allocated: u64,
-    /// The next sync truncates the stable content to this length, and then writes the `dirty` range of the cache.
+    /// The next sync truncates the stable content to this length, and then writes the `dirty` range
+    /// of the cache.
     cut: Option<usize>,
     dirty: Range<usize>,
-    /// The offset of the last write. `last_synced_write` is that of the last synced one. Writes of only zeros are ignored.
+    /// The offset of the last write. `last_synced_write` is that of the last synced one. Writes of
+    /// only zeros are ignored.
     last_write: usize,
     last_synced_write: usize,
     /// The offset and the mask of a flipped bit.
     flipped: Option<(usize, u8)>,
 }
 
-/// Appends zeros up to this length. In the profile of the tests, `resize` would write them one at a time.
+/// Appends zeros up to this length. In the profile of the tests, `resize` would write them one at a
+/// time.
 fn extend(bytes: &mut Vec<u8>, length: usize) {
     bytes.extend_from_slice(&vec![0; length.saturating_sub(bytes.len())]);
 }
@@ -118,8 +122,9 @@ impl Content {
         self.last_write = self.last_synced_write;
     }
 
-    /// Simulates a torn write. The file grows by a random part of its new length, and a random subset of the dirty sectors reaches the
-    /// disk. The other sectors keep their old bytes, or are zero.
+    /// Simulates a torn write. The file grows by a random part of its new length, and a random
+    /// subset of the dirty sectors reaches the disk. The other sectors keep their old bytes, or are
+    /// zero.
     fn tear(&mut self, random: &mut Random) {
         let old = self.stable.len();
         let mut length = self.cached.len().max(self.stable.len());

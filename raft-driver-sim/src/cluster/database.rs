@@ -1,7 +1,8 @@
 //! A simulated [`Database`] that holds a [`Ledger`].
 //!
-//! Its contents are part of a [`SimDir`], and fall back to an earlier commit at a power cut. A file of the same size stands for them on
-//! that disk. Each operation writes or syncs it, so the database takes space, fails and dies like the member's own files.
+//! Its contents are part of a [`SimDir`], and fall back to an earlier commit at a power cut. A file
+//! of the same size stands for them on that disk. Each operation writes or syncs it, so the
+//! database takes space, fails and dies like the member's own files.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -106,7 +107,8 @@ impl Stored {
         }
     }
 
-    /// The same database, after it was kept elsewhere while its node may have got another disk, or its cluster another id.
+    /// The same database, after it was kept elsewhere while its node may have got another disk, or
+    /// its cluster another id.
     pub(super) fn as_copy(&self) -> Stored {
         let mut copy = self.clone();
         copy.sync();
@@ -153,7 +155,8 @@ impl Stored {
         }
     }
 
-    /// Loses the commits since the last sync. If `random` is given, some of the earlier ones survive.
+    /// Loses the commits since the last sync. If `random` is given, some of the earlier ones
+    /// survive.
     pub(super) fn cut_power(&mut self, random: Option<&mut Random>) {
         let count = self.unsynced.len() as u64;
         let kept = random

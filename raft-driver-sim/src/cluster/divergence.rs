@@ -1,8 +1,10 @@
 //! A planted divergence, and the check that members report no other.
 //!
-//! [`Write::diverge`](super::Write::diverge) stores another value on one machine than on the rest, like an `apply` that was edited there.
-//! Snapshots can spread that value, so the checks cannot know who has it. But every ledger knows whether such a command is in effect, and
-//! puts that into the lowest bit of its fingerprint. A difference between fingerprints without this bit is a false report.
+//! [`Write::diverge`](super::Write::diverge) stores another value on one machine than on the rest,
+//! like an `apply` that was edited there. Snapshots can spread that value, so the checks cannot
+//! know who has it. But every ledger knows whether such a command is in effect, and puts that into
+//! the lowest bit of its fingerprint. A difference between fingerprints without this bit is a false
+//! report.
 
 use std::io;
 

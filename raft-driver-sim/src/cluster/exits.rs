@@ -1,4 +1,5 @@
-//! Decides whether a fault explains the exit of a member. Only the error itself counts, never a fault that merely came before it.
+//! Decides whether a fault explains the exit of a member. Only the error itself counts, never a
+//! fault that merely came before it.
 
 use std::io::{self, ErrorKind};
 
@@ -64,7 +65,8 @@ impl Exit {
 }
 
 impl Hosts<'_> {
-    /// Records that a member failed to start or exited by itself. This is a failure unless a fault explains it.
+    /// Records that a member failed to start or exited by itself. This is a failure unless a fault
+    /// explains it.
     pub(super) fn exited(&mut self, node: NodeId, exit: Exit) {
         let text = exit.text();
         let is_mistake = matches!(exit.store_error(), Some(StoreError::Retired(_)))
@@ -90,7 +92,8 @@ impl Hosts<'_> {
         let segments = disk.list("log").unwrap_or_default();
         let has_log = segments.iter().any(|name| name.parse::<u64>().is_ok());
         let is_unusable = exit.store_error().is_some_and(StoreError::is_lost);
-        // An error about the log or a snapshot may name only the folder, from which the file may have been set aside.
+        // An error about the log or a snapshot may name only the folder, from which the file may
+        // have been set aside.
         let is_named = |file: &String| {
             let mut parts = file.trim_start_matches("aside/damaged/").split(['/', '.']);
             parts.next().is_some_and(|part| text.contains(part))

@@ -15,7 +15,8 @@ use crate::settings::Conditions;
 use crate::world::{ClockRate, Observation, ObservedFault};
 
 impl Hosts<'_> {
-    /// Crashes the process of a node immediately. A power cut also affects a machine whose process is not running.
+    /// Crashes the process of a node immediately. A power cut also affects a machine whose process
+    /// is not running.
     pub fn crash(&mut self, node: NodeId, crash: Crash) {
         if self.view(node).is_some() {
             if crash == Crash::Kill {
@@ -54,7 +55,8 @@ impl Hosts<'_> {
         std::mem::replace(&mut self.host_mut(node).dir, disk)
     }
 
-    /// Allows a node to exit by itself from now on, and to forget the votes and acknowledgements that it has sent so far.
+    /// Allows a node to exit by itself from now on, and to forget the votes and acknowledgements
+    /// that it has sent so far.
     pub fn excuse(&mut self, node: NodeId) {
         self.expect_error(node, "");
     }
@@ -65,14 +67,15 @@ impl Hosts<'_> {
         self.safety.forget(self.host(node).disk);
     }
 
-    /// Stops checking an invariant, for a run that deliberately violates its assumptions. Such a run may have two histories, so
-    /// [`Promise::ReportsHealth`] is not checked either.
+    /// Stops checking an invariant, for a run that deliberately violates its assumptions. Such a
+    /// run may have two histories, so [`Promise::ReportsHealth`] is not checked either.
     pub fn waive(&mut self, invariant: Promise) {
         self.waived.extend([invariant, Promise::ReportsHealth]);
     }
 
-    /// Turns one of the [reserved machines](super::Setup::twins) into a twin of `node`: it gets an empty disk, and the same node id and
-    /// settings. All nodes receive packets from both, but send to the original until they are [routed](Self::route) to the twin.
+    /// Turns one of the [reserved machines](super::Setup::twins) into a twin of `node`: it gets an
+    /// empty disk, and the same node id and settings. All nodes receive packets from both, but send
+    /// to the original until they are [routed](Self::route) to the twin.
     pub fn make_twin(&mut self, machine: NodeId, node: NodeId) {
         self.wipe(machine);
         self.host_mut(machine).settings = self.host(node).settings.clone();
@@ -152,18 +155,21 @@ impl Hosts<'_> {
         self.host_mut(node).durations[lane as usize] = time;
     }
 
-    /// Limits the capacity of a node's state machine: each byte of an entry takes this long to apply. Not a stable interface.
+    /// Limits the capacity of a node's state machine: each byte of an entry takes this long to
+    /// apply. Not a stable interface.
     #[doc(hidden)]
     pub fn set_apply_time(&mut self, node: NodeId, per_byte: Duration) {
         self.host_mut(node).apply_time = per_byte;
     }
 
-    /// Makes each sync of a node's disk take this long, until [`heal`](Self::heal) is called. A job may make several.
+    /// Makes each sync of a node's disk take this long, until [`heal`](Self::heal) is called. A job
+    /// may make several.
     pub fn set_sync_time(&mut self, node: NodeId, time: RangeInclusive<Duration>) {
         self.host_mut(node).sync_time = Some(time);
     }
 
-    /// Starves a process, as a container's CPU quota does: until [`heal`](Self::heal) is called, it runs only for `quota` in each `period`.
+    /// Starves a process, as a container's CPU quota does: until [`heal`](Self::heal) is called, it
+    /// runs only for `quota` in each `period`.
     pub fn throttle(&mut self, node: NodeId, quota: Duration, period: Duration) {
         let quota = quota.max(Duration::from_nanos(1));
         self.host_mut(node).cpu_quota = (quota < period).then_some(CpuQuota { quota, period });
@@ -199,8 +205,8 @@ impl Hosts<'_> {
             .disconnect(&mut self.wires, a.0 as usize, b.0 as usize);
     }
 
-    /// Makes the transport of a node break a connection instead of carrying a frame of more than `bytes`, until [`heal`](Self::heal) is
-    /// called.
+    /// Makes the transport of a node break a connection instead of carrying a frame of more than
+    /// `bytes`, until [`heal`](Self::heal) is called.
     pub fn limit_packets(&mut self, node: NodeId, bytes: usize) {
         self.host_mut(node).largest_packet = bytes;
     }
@@ -213,8 +219,8 @@ impl Hosts<'_> {
         }
     }
 
-    /// Delays all packets to and from a node by this much more, until [`heal`](Self::heal) is called. For a link between two such nodes,
-    /// the later call counts.
+    /// Delays all packets to and from a node by this much more, until [`heal`](Self::heal) is
+    /// called. For a link between two such nodes, the later call counts.
     pub fn set_link_delay(&mut self, node: NodeId, delay: Duration) {
         for peer in self.node_ids() {
             let a = node.0 as usize;
@@ -224,13 +230,15 @@ impl Hosts<'_> {
         }
     }
 
-    /// Sets the network conditions: `responses` for Raft responses, and `requests` for all other packets.
+    /// Sets the network conditions: `responses` for Raft responses, and `requests` for all other
+    /// packets.
     pub fn set_conditions(&mut self, requests: Conditions, responses: Conditions) {
         self.wires.network.requests = requests;
         self.wires.network.responses = responses;
     }
 
-    /// Clears the faults of a machine and restores its links. It does not start the process, or reset bandwidths, clocks and flipped bits.
+    /// Clears the faults of a machine and restores its links. It does not start the process, or
+    /// reset bandwidths, clocks and flipped bits.
     pub fn heal(&mut self, node: NodeId) {
         self.set_paused(node, false);
         let durations = LANES.map(|_| self.setup.jobs.clone());

@@ -1,6 +1,8 @@
-//! Data directories that were copied file by file, and the check that they stay out of elections until they are known to be current.
+//! Data directories that were copied file by file, and the check that they stay out of elections
+//! until they are known to be current.
 //!
-//! The check follows what the simulator has delivered and what the cluster has committed, so it does not rely on the member's own account.
+//! The check follows what the simulator has delivered and what the cluster has committed, so it
+//! does not rely on the member's own account.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,8 +48,8 @@ fn is_part_of_election(message: Message, member: &Member) -> bool {
 }
 
 impl Hosts<'_> {
-    /// Kills a node, and replaces the files of its data directory with copies, as `cp`, `tar` or `rsync` would make them. They have the
-    /// same content, but new birth times.
+    /// Kills a node, and replaces the files of its data directory with copies, as `cp`, `tar` or
+    /// `rsync` would make them. They have the same content, but new birth times.
     pub fn copy_files(&mut self, node: NodeId) {
         self.crash(node, Crash::Kill);
         self.disk(node).renew_birth_times();

@@ -1,8 +1,9 @@
 //! Checks that members report their health truthfully.
 //!
-//! Load balancers and rolling restarts act on these reports. So a member that says it is ready must have applied what the cluster
-//! committed a bounded time ago. Only a leader may be further behind, while it keeps applying and no other voter has caught up. And no member
-//! may report a greater lag than the lagging member has had.
+//! Load balancers and rolling restarts act on these reports. So a member that says it is ready must
+//! have applied what the cluster committed a bounded time ago. Only a leader may be further behind,
+//! while it keeps applying and no other voter has caught up. And no member may report a greater lag
+//! than the lagging member has had.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -13,12 +14,14 @@ use raft_replica::member::{LogStatus, Member};
 
 use crate::time::Time;
 
-/// A member that has no turn for this long was suspended. It cannot tell the age of its own knowledge, or of the packets that have waited.
+/// A member that has no turn for this long was suspended. It cannot tell the age of its own
+/// knowledge, or of the packets that have waited.
 const SUSPENSION: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Health {
-    /// The cluster's commit index over time, beginning with the latest value that every ready member must have applied.
+    /// The cluster's commit index over time, beginning with the latest value that every ready
+    /// member must have applied.
     commits: VecDeque<(Time, LogIndex)>,
     /// The highest index that any log has had.
     last: LogIndex,
@@ -42,12 +45,14 @@ struct Node {
     /// Its applied index at that check, and when it was last seen to apply a command.
     applied: LogIndex,
     applied_at: Time,
-    /// The latest term that it has led, and the lowest applied index of each node since shortly before that term.
+    /// The latest term that it has led, and the lowest applied index of each node since shortly
+    /// before that term.
     led: Option<(Term, BTreeMap<NodeId, LogIndex>)>,
 }
 
-/// How old the state of a ready member may be. It allows itself up to twelve periods, each of 500 ms or five heartbeats. What it knows may
-/// come from a delayed heartbeat of a leader that has not yet noticed its successor.
+/// How old the state of a ready member may be. It allows itself up to twelve periods, each of
+/// 500 ms or five heartbeats. What it knows may come from a delayed heartbeat of a leader that has
+/// not yet noticed its successor.
 fn max_staleness(member: &Member) -> Duration {
     let config = &member.settings().config;
     let period = Duration::from_millis(500).max(5 * config.heartbeat_interval());
@@ -68,12 +73,14 @@ impl Health {
         self.nodes.entry(node).or_default().applied_at = now;
     }
 
-    /// Call this after each output, because a leader may announce an entry and crash within its turn.
+    /// Call this after each output, because a leader may announce an entry and crash within its
+    /// turn.
     pub(super) fn follow_log(&mut self, member: &Member) {
         self.last = self.last.max(member.state().last_log().index);
     }
 
-    /// Call this at the end of each turn, with the cluster's commit index. A status is expensive, so only some are checked.
+    /// Call this at the end of each turn, with the cluster's commit index. A status is expensive,
+    /// so only some are checked.
     pub(super) fn check(
         &mut self,
         now: Time,
@@ -99,7 +106,8 @@ impl Health {
             .map_err(Untruth::Readiness)
     }
 
-    /// Whether this member or its leader was suspended so recently that it may rely on a packet from before.
+    /// Whether this member or its leader was suspended so recently that it may rely on a packet
+    /// from before.
     pub(super) fn has_just_resumed(&self, now: Time, member: &Member) -> bool {
         let nodes = [Some(member.settings().config.id()), member.view().leader];
         let mut times = nodes.iter().flatten().filter_map(|id| self.resumed.get(id));

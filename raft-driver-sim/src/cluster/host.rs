@@ -41,7 +41,8 @@ pub enum Crash {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Moment {
-    /// During the next job of this lane that writes: after this many writes and syncs, or at the end of the job if it makes fewer.
+    /// During the next job of this lane that writes: after this many writes and syncs, or at the
+    /// end of the job if it makes fewer.
     InJob(Lane, u64),
     /// During the next start, after this many writes and syncs.
     InStart(u64),
@@ -239,7 +240,8 @@ impl Host {
 
     pub(super) fn push_job(&mut self, job: Job, now: Time) {
         let lane = job.lane() as usize;
-        // A driver may merge waiting jobs, as the real one does for a database. Every second process does that here.
+        // A driver may merge waiting jobs, as the real one does for a database. Every second
+        // process does that here.
         let merges = self.counts.starts.is_multiple_of(2) && self.jobs[lane].len() > 1;
         let job = match self.jobs[lane].back_mut() {
             Some(LaneItem::Job(waiting)) if merges => waiting.merge(job),
@@ -264,7 +266,8 @@ impl Host {
         self.ends[lane] = now + Duration::from_nanos(duration) + self.apply_time * bytes as u32;
     }
 
-    /// Whether the state machine is working through the commands of a job, as opposed to being idle or stuck in one call.
+    /// Whether the state machine is working through the commands of a job, as opposed to being idle
+    /// or stuck in one call.
     pub(super) fn is_applying(&self) -> bool {
         let lane = Lane::Apply as usize;
         !self.apply_time.is_zero()
@@ -272,7 +275,8 @@ impl Host {
             && matches!(self.jobs[lane].front(), Some(LaneItem::Job(job)) if job.applied_bytes() > 0)
     }
 
-    /// Removes an item whose time has elapsed. The caller runs a job, so all its effects happen at this instant.
+    /// Removes an item whose time has elapsed. The caller runs a job, so all its effects happen at
+    /// this instant.
     pub(super) fn pop_job(&mut self, now: Time) -> Option<LaneItem> {
         let lane = (0..LANES.len()).find(|lane| self.ends[*lane] <= now && !self.stalled[*lane])?;
         self.ends[lane] = NEVER;
@@ -283,7 +287,8 @@ impl Host {
         item
     }
 
-    /// Blocks a lane for the time of the syncs that its latest job has made. Returns the result if they take no time.
+    /// Blocks a lane for the time of the syncs that its latest job has made. Returns the result if
+    /// they take no time.
     pub(super) fn wait_for_syncs(
         &mut self,
         lane: Lane,

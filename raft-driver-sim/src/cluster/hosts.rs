@@ -1,4 +1,5 @@
-//! The simulated driver: performs the outputs of members. It does not depend on the state machine's type, so it is compiled only once.
+//! The simulated driver: performs the outputs of members. It does not depend on the state machine's
+//! type, so it is compiled only once.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -208,7 +209,8 @@ impl<'a> Hosts<'a> {
         }
     }
 
-    /// Forgets which entries were committed, because the operator has chosen to continue from a log that may lack some.
+    /// Forgets which entries were committed, because the operator has chosen to continue from a log
+    /// that may lack some.
     pub(super) fn forget_history(&mut self) {
         self.safety.forget_states();
         self.versions.forget_history();
@@ -222,7 +224,8 @@ impl<'a> Hosts<'a> {
         }
     }
 
-    /// Advances time until a node needs a turn. Returns the node, and the job to run first if one has finished.
+    /// Advances time until a node needs a turn. Returns the node, and the job to run first if one
+    /// has finished.
     pub(super) fn next_turn(&mut self, until: Time) -> Option<(NodeId, Option<LaneItem>)> {
         loop {
             while self.wires.woken != 0 {
@@ -258,7 +261,8 @@ impl<'a> Hosts<'a> {
         }
     }
 
-    /// Runs a job of `lane`, or a start if `lane` is `None`, and injects any scheduled crash. Returns whether the process survived.
+    /// Runs a job of `lane`, or a start if `lane` is `None`, and injects any scheduled crash.
+    /// Returns whether the process survived.
     pub(super) fn survives(
         &mut self,
         node: NodeId,
@@ -336,7 +340,8 @@ impl<'a> Hosts<'a> {
                 return self.fail(Promise::Runs, format!("node {node} never waits"));
             }
             let output = process.next(now);
-            // A member stores each new disk id. The outputs before that job still belong to the previous disk.
+            // A member stores each new disk id. The outputs before that job still belong to the
+            // previous disk.
             if matches!(&output, Output::Run(job) if job.lane() == Lane::State) {
                 self.hosts[index].disk = process.member().disk().unwrap_or_default();
             }

@@ -1,4 +1,5 @@
-//! A state machine for testing members. It numbers its commands, which makes linearizability easy to check, and can grow to any size.
+//! A state machine for testing members. It numbers its commands, which makes linearizability easy
+//! to check, and can grow to any size.
 
 use std::collections::BTreeMap;
 
@@ -139,7 +140,8 @@ impl Write {
         Write(0, Effect::Fetch(bytes))
     }
 
-    /// Stores another value on this node than on all others. It has the same size, so the digests stay equal.
+    /// Stores another value on this node than on all others. It has the same size, so the digests
+    /// stay equal.
     pub(super) fn diverge(node: NodeId) -> Write {
         Write(0, Effect::Diverge(node))
     }
@@ -161,7 +163,8 @@ impl Write {
 }
 
 impl Ledger {
-    /// Creates a cluster of empty ledgers. Their states are compared by a cheap digest instead of by serializing them.
+    /// Creates a cluster of empty ledgers. Their states are compared by a cheap digest instead of
+    /// by serializing them.
     ///
     /// # Errors
     ///

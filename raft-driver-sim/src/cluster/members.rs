@@ -30,8 +30,8 @@ type Open<'a, S> = Box<dyn FnMut(NodeId, NodeId, &SimDir) -> S + 'a>;
 type Digest<'a, S> = Box<dyn FnMut(&Replica<S>) -> Result<u64, String> + 'a>;
 type CheckReplay<S> = fn(&mut Hosts<'_>, NodeId, &SimDir, &S);
 
-/// A simulated cluster whose members run the state machine `S`. The [module documentation](super) has an example. Faults are injected with
-/// the methods of [`Hosts`], to which it dereferences.
+/// A simulated cluster whose members run the state machine `S`. The [module documentation](super)
+/// has an example. Faults are injected with the methods of [`Hosts`], to which it dereferences.
 ///
 /// Methods that advance time return the first violated invariant as their error.
 pub struct Cluster<'a, S: Storage> {
@@ -72,7 +72,8 @@ pub(crate) fn image_of<S: Storage>(replica: &Replica<S>) -> Result<Vec<u8>, Stri
     Ok(image)
 }
 
-/// The last applied entry, if the state can be compared now. The image of a state machine on disk may miss unsaved commands.
+/// The last applied entry, if the state can be compared now. The image of a state machine on disk
+/// may miss unsaved commands.
 fn comparable_at<S: Storage>(replica: &Replica<S>) -> Option<raft_core::LogPosition> {
     let is_settled = replica.stopped().is_none() && !replica.has_unsaved_commands();
     (is_settled && replica.has_begun()).then(|| replica.applied())
@@ -126,17 +127,20 @@ impl<'a, S: Storage> Cluster<'a, S> {
         Ok(cluster)
     }
 
-    /// Compares states by this digest instead of by the hash of a whole image. Call it before advancing time.
+    /// Compares states by this digest instead of by the hash of a whole image. Call it before
+    /// advancing time.
     pub fn compare_by(&mut self, digest: impl FnMut(&Replica<S>) -> Result<u64, String> + 'a) {
         self.digest = Box::new(digest);
     }
 
-    /// Starts a node from its disk, unless it is already running. If the start fails, see [`error`](Hosts::error).
+    /// Starts a node from its disk, unless it is already running. If the start fails, see
+    /// [`error`](Hosts::error).
     pub fn start(&mut self, node: NodeId) {
         if self.view(node).is_some() {
             return;
         }
-        // Drop dead processes first. They must not hold files open, and this disk may have been moved from another machine.
+        // Drop dead processes first. They must not hold files open, and this disk may have been
+        // moved from another machine.
         for id in self.node_ids().filter(|id| self.hosts.view(*id).is_none()) {
             self.members[id.0 as usize] = None;
             self.disks[id.0 as usize] = None;
@@ -202,7 +206,8 @@ impl<'a, S: Storage> Cluster<'a, S> {
         self.view(node).and(self.members[node.0 as usize].as_ref())
     }
 
-    /// Mutable access to a member, unless it is down or suspended. The member gets a turn before time advances.
+    /// Mutable access to a member, unless it is down or suspended. The member gets a turn before
+    /// time advances.
     pub fn member_mut(&mut self, node: NodeId) -> Option<&mut Inline<S>> {
         self.hosts.wires.wake(node.0 as usize);
         self.members[node.0 as usize]
@@ -210,7 +215,8 @@ impl<'a, S: Storage> Cluster<'a, S> {
             .filter(|_| self.hosts.host(node).runs())
     }
 
-    /// Runs the next member's turn, and returns its node id. Returns `None` when the time has reached `until`.
+    /// Runs the next member's turn, and returns its node id. Returns `None` when the time has
+    /// reached `until`.
     pub fn step(&mut self, until: Time) -> Result<Option<NodeId>, Failure> {
         self.outcomes.clear();
         self.last_lane = None;
@@ -253,7 +259,8 @@ impl<'a, S: Storage> Cluster<'a, S> {
             .expect("only a running member has jobs")
     }
 
-    /// Runs a job of the state machine, and compares the new state. Returns whether the process survived.
+    /// Runs a job of the state machine, and compares the new state. Returns whether the process
+    /// survived.
     fn apply(&mut self, node: NodeId, job: Job) -> bool {
         self.last_lane = Some(Lane::Apply);
         let member = self.members[node.0 as usize]
@@ -312,7 +319,8 @@ impl<'a, S: Storage> Cluster<'a, S> {
             && let Some(claimed) = self.snapshot_written(node, files_before)
             && !replaces_rejected_export(self.process(node).member(), lane)
         {
-            // A state machine reports no entry before its first request, so only its member can tell how many empty ones it has passed.
+            // A state machine reports no entry before its first request, so only its member can
+            // tell how many empty ones it has passed.
             let is_initial =
                 applied.0 == 0 && self.disk(node).with_database(|stored| stored.is_initial());
             let passed = is_initial.then(|| self.process(node).member().stats().log);
@@ -360,7 +368,8 @@ impl<'a, S: Storage> Cluster<'a, S> {
             .ok_or_else(|| self.broken(Promise::Elects, format!("no leader within {within:?}")))
     }
 
-    /// Proposes a command on a node, without waiting for the result. A node that is down or suspended rejects it.
+    /// Proposes a command on a node, without waiting for the result. A node that is down or
+    /// suspended rejects it.
     pub fn propose(&mut self, node: NodeId, command: &S::Command) -> Result<Ticket, Refusal> {
         let now = self.local_time(node);
         self.member_mut(node)
@@ -377,8 +386,8 @@ impl<'a, S: Storage> Cluster<'a, S> {
         self.members[node.0 as usize].as_mut()?.next_answer()
     }
 
-    /// Proposes a command on a node and waits for its result, or abandons it after `within`. Results of earlier commands on that node are
-    /// discarded.
+    /// Proposes a command on a node and waits for its result, or abandons it after `within`.
+    /// Results of earlier commands on that node are discarded.
     pub fn call(
         &mut self,
         node: NodeId,
@@ -444,7 +453,8 @@ impl<'a, S: Storage> Cluster<'a, S> {
         token
     }
 
-    /// Retries a membership change at a node until it completes. [Start](Self::start) a new member before adding it.
+    /// Retries a membership change at a node until it completes. [Start](Self::start) a new member
+    /// before adding it.
     pub fn change_members(
         &mut self,
         node: NodeId,

@@ -1,12 +1,13 @@
-//! Complete [members](raft_replica::member) on simulated machines. They run the same code as under a real driver, and write the same bytes
-//! to their files.
+//! Complete [members](raft_replica::member) on simulated machines. They run the same code as under
+//! a real driver, and write the same bytes to their files.
 //!
-//! Each job runs after a random delay, so different seeds explore the races between lanes. Packets travel only between members that know
-//! each other's address. Every step checks the [invariants](Promise) `OneLeader`, `Durable`, `EqualStates`, `Runs` and `ReportsHealth`. The
-//! The swarm and the [`search`] check more.
+//! Each job runs after a random delay, so different seeds explore the races between lanes. Packets
+//! travel only between members that know each other's address. Every step checks the
+//! [invariants](Promise) `OneLeader`, `Durable`, `EqualStates`, `Runs` and `ReportsHealth`. The The
+//! swarm and the [`search`] check more.
 //!
-//! [`Cluster::new`] takes your own state machine, for example to test a timer without waiting for it. The guide "Test your application"
-//! shows that.
+//! [`Cluster::new`] takes your own state machine, for example to test a timer without waiting for
+//! it. The guide "Test your application" shows that.
 //!
 //! ```
 //! use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Maps between machines and node ids. They are the same, except that a twin runs under the node id of another machine.
+//! Maps between machines and node ids. They are the same, except that a twin runs under the node id
+//! of another machine.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use super::transport::address;
 pub(super) struct Names {
     /// The node id under which each twin runs.
     pub(super) twins: BTreeMap<NodeId, NodeId>,
-    /// For a sender and a node id, the machine that receives the packets. Every node receives from both machines with that id.
+    /// For a sender and a node id, the machine that receives the packets. Every node receives from
+    /// both machines with that id.
     pub(super) routes: BTreeMap<(NodeId, NodeId), NodeId>,
 }
 
@@ -27,7 +29,8 @@ impl Names {
             .unwrap_or(node_id)
     }
 
-    /// Translates a member's link order from node ids to machines. All of `may_be_twins` are added as peers, so their packets arrive.
+    /// Translates a member's link order from node ids to machines. All of `may_be_twins` are added
+    /// as peers, so their packets arrive.
     pub(super) fn order(
         &self,
         sender: NodeId,

@@ -1,4 +1,5 @@
-//! A fast model of the transport: lossy datagrams, and ordered channels with flow control whose connections can break.
+//! A fast model of the transport: lossy datagrams, and ordered channels with flow control whose
+//! connections can break.
 
 use core::time::Duration;
 use std::collections::VecDeque;

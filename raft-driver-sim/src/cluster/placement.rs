@@ -1,7 +1,8 @@
 //! Moves, replaces and clones hosts, and keeps the invariants of those that no configuration names.
 //!
-//! The machine with a node's id is always the host that the operator means by it. A host that loses this role moves, with its address,
-//! its disk and its settings, to one of the machines that are reserved for *strays*.
+//! The machine with a node's id is always the host that the operator means by it. A host that loses
+//! this role moves, with its address, its disk and its settings, to one of the machines that are
+//! reserved for *strays*.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -20,13 +21,16 @@ pub(super) enum Placement {
     Configured,
     /// Another host has its node id, but some nodes may still have its address.
     Replaced,
-    /// No node has its address. It may keep this disk id, but must neither lead nor be admitted with another one.
+    /// No node has its address. It may keep this disk id, but must neither lead nor be admitted
+    /// with another one.
     Stray { disk: u64 },
     /// The cluster was recovered without it. It has a history and leases of its own.
     FormerSite,
-    /// The same for a cluster that the operator has recovered by mistake, and which must not affect the real one.
+    /// The same for a cluster that the operator has recovered by mistake, and which must not affect
+    /// the real one.
     Mistaken,
-    /// It is the host of a node id, but has been given another data directory, which must not affect the cluster either.
+    /// It is the host of a node id, but has been given another data directory, which must not
+    /// affect the cluster either.
     WrongDirectory,
 }
 
@@ -52,7 +56,8 @@ impl Placement {
         }
     }
 
-    /// `admitted` collects the disks of configured hosts. A clone that was made during the bootstrap may learn that its disk is one.
+    /// `admitted` collects the disks of configured hosts. A clone that was made during the
+    /// bootstrap may learn that its disk is one.
     pub(super) fn check(
         self,
         machine: NodeId,
@@ -92,7 +97,8 @@ impl Hosts<'_> {
         self.node_ids().skip(self.setup.nodes() - self.setup.strays)
     }
 
-    /// Kills the process of a node, and gives its machine a new IP address. `cache_time` says how long each machine resolves the old one.
+    /// Kills the process of a node, and gives its machine a new IP address. `cache_time` says how
+    /// long each machine resolves the old one.
     pub(super) fn move_host(&mut self, node: NodeId, mut cache_time: impl FnMut() -> Duration) {
         self.crash(node, Crash::Kill);
         for machine in self.node_ids() {
@@ -106,7 +112,8 @@ impl Hosts<'_> {
         self.settings_mut(node).address = Some(self.address_of(node));
     }
 
-    /// Writes the current addresses of its peers into a node's settings. Returns the request that makes its process reload them.
+    /// Writes the current addresses of its peers into a node's settings. Returns the request that
+    /// makes its process reload them.
     pub(super) fn update_addresses(&mut self, node: NodeId) -> Admin {
         let mut peers = self.host(node).settings.peers.clone();
         for (id, address) in &mut peers {
@@ -140,8 +147,9 @@ impl Hosts<'_> {
         self.swap_disk(machine, self.disk(node).copy());
     }
 
-    /// Gives the first machine a copy of a node's disk, and the second an empty disk and its own node id. They list only each other.
-    /// Returns the request that adds the second one, once the first has been recovered.
+    /// Gives the first machine a copy of a node's disk, and the second an empty disk and its own
+    /// node id. They list only each other. Returns the request that adds the second one, once the
+    /// first has been recovered.
     pub(super) fn set_up_rehearsal(&mut self, node: NodeId, [first, second]: [NodeId; 2]) -> Admin {
         self.clone_host(node, first);
         self.copy_settings(node, second);
@@ -162,8 +170,8 @@ impl Hosts<'_> {
         Admin::ChangeMembers(MemberChange::Add(added.0, added.1))
     }
 
-    /// Hands the address, the disk and the settings of a node to a stray machine. The node has an empty disk, and must be
-    /// [moved](Self::move_host) next.
+    /// Hands the address, the disk and the settings of a node to a stray machine. The node has an
+    /// empty disk, and must be [moved](Self::move_host) next.
     pub(super) fn set_host_aside(&mut self, node: NodeId, machine: NodeId, placement: Placement) {
         self.copy_settings(node, machine);
         let disk = self.wipe(node);
@@ -173,7 +181,8 @@ impl Hosts<'_> {
         self.host_mut(machine).placement = placement;
     }
 
-    /// Makes these hosts an unreachable site with its own DNS, as far as there are stray machines. All of the nodes get new hosts.
+    /// Makes these hosts an unreachable site with its own DNS, as far as there are stray machines.
+    /// All of the nodes get new hosts.
     pub(super) fn lose_site(&mut self, nodes: &[NodeId]) {
         for (node, machine) in nodes.iter().zip(self.stray_machines()) {
             self.set_host_aside(*node, machine, Placement::FormerSite);

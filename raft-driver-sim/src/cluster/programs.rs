@@ -1,6 +1,7 @@
 //! A model of the supervisor of `raft exec` and its program.
 //!
-//! It checks that two instances never run at once, and that voters which stop in order do not take the majority from a running one.
+//! It checks that two instances never run at once, and that voters which stop in order do not take
+//! the majority from a running one.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -51,7 +52,8 @@ struct Instance {
     exits_at: Option<Duration>,
     /// The followers that have exited during its run, although they could have waited.
     departed: BTreeSet<NodeId>,
-    /// The voters on which its lease depends. A follower may not know yet that the leader has removed one.
+    /// The voters on which its lease depends. A follower may not know yet that the leader has
+    /// removed one.
     voters: Vec<NodeId>,
 }
 
@@ -113,7 +115,8 @@ impl Supervisor {
 }
 
 impl Hosts<'_> {
-    /// Makes the current process of a node act as `raft exec`, with a program that takes this long to stop. Not a stable interface.
+    /// Makes the current process of a node act as `raft exec`, with a program that takes this long
+    /// to stop. Not a stable interface.
     #[doc(hidden)]
     pub fn run_program(&mut self, node: NodeId, stop_time: Duration) {
         if let Some(supervisor) = self.supervisor(node, Supervision::HasWork { stop_time }) {

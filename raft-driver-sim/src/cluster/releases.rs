@@ -1,6 +1,8 @@
-//! A ledger whose type differs between the two [binaries](super::versions), for the check for lost data.
+//! A ledger whose type differs between the two [binaries](super::versions), for the check for lost
+//! data.
 //!
-//! The difference is one more field with a constant text. No digest or fingerprint includes it, so all other checks still apply.
+//! The difference is one more field with a constant text. No digest or fingerprint includes it, so
+//! all other checks still apply.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Replays the files of a stopped member to a random entry, and compares the result with the states that the members have had.
+//! Replays the files of a stopped member to a random entry, and compares the result with the states
+//! that the members have had.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use super::hosts::Hosts;
 use super::placement::Placement;
 use crate::random::{Random, Stream};
 
-/// How many entries are compared. Members show their state only at the end of a batch, so a single one would often compare nothing.
+/// How many entries are compared. Members show their state only at the end of a batch, so a single
+/// one would often compare nothing.
 const STEPS: usize = 16;
 
 /// `copy` is what a power cut would have left of the disk from which this machine has just started.
@@ -39,7 +41,8 @@ pub(super) fn check_replay(
     let text = match first_wrong_state(hosts, copy, open) {
         Ok(None) => return,
         Ok(Some(index)) => format!("has another state after entry {index} than the members had"),
-        // A member also starts without a state, or with damaged files, and then gets the state from the leader.
+        // A member also starts without a state, or with damaged files, and then gets the state from
+        // the leader.
         Err(
             ReplayError::Store(_)
             | ReplayError::Damaged { .. }

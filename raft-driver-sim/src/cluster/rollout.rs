@@ -1,4 +1,5 @@
-//! Gives each process other values for the settings that may differ between nodes, as during a rollout.
+//! Gives each process other values for the settings that may differ between nodes, as during a
+//! rollout.
 //!
 //! The limits only shrink, so the bounds on memory and disk space still hold.
 

@@ -99,7 +99,8 @@ impl Safety {
             .is_some_and(|known| *known != digest)
     }
 
-    /// Records the digest of the state after an entry. Returns whether it equals all earlier digests for that entry.
+    /// Records the digest of the state after an entry. Returns whether it equals all earlier
+    /// digests for that entry.
     pub(super) fn agrees(&mut self, index: LogIndex, digest: u64) -> bool {
         *self.digests.entry(index).or_insert(digest) == digest
     }

@@ -31,7 +31,8 @@ impl Hosts<'_> {
         if !self.setup.prepares_transfers || now < host.sender.refresh {
             return;
         }
-        // The program of `raft exec` ends with its node. Every second other process acts as `raft node`.
+        // The program of `raft exec` ends with its node. Every second other process acts as
+        // `raft node`.
         let has_program = host.supervisor.is_some();
         let work = if has_program || host.counts.starts % 2 == 1 {
             Work::Ended

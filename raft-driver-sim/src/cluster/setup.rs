@@ -26,13 +26,16 @@ pub struct Setup {
     /// The number of initial members, which bootstrap the cluster. Default: 3.
     #[doc(alias = "initial_members")]
     pub founders: usize,
-    /// The number of additional machines. A node on one of them joins the cluster when it is started. Default: 2.
+    /// The number of additional machines. A node on one of them joins the cluster when it is
+    /// started. Default: 2.
     pub spares: usize,
-    /// The number of further machines that are reserved for [twins](super::Hosts::make_twin). Default: 0.
+    /// The number of further machines that are reserved for [twins](super::Hosts::make_twin).
+    /// Default: 0.
     pub twins: usize,
     /// Whether all nodes start with [`Start::Auto`], which enables self-healing. Default: false.
     pub heals: bool,
-    /// [`Settings::auto_scale`] of all nodes. A node on a spare machine then joins by itself. Default: `None`.
+    /// [`Settings::auto_scale`] of all nodes. A node on a spare machine then joins by itself.
+    /// Default: `None`.
     pub auto_scale: Option<Duration>,
     /// The timing of all members.
     pub options: Options,
@@ -44,7 +47,8 @@ pub struct Setup {
     pub bandwidth: u64,
     /// The flow control window of an ordered channel, in bytes. Default: 1 MiB.
     pub window: usize,
-    /// Whether members use the real transport instead of a model. The real one ignores `window`. Default: false.
+    /// Whether members use the real transport instead of a model. The real one ignores `window`.
+    /// Default: false.
     #[cfg(feature = "wire")]
     pub wire: bool,
     /// The duration of a job. Default: 0.1 to 2 ms.
@@ -63,7 +67,8 @@ pub struct Setup {
     pub(crate) has_unequal_settings: bool,
     /// Whether the state machine stands for [two binaries](super::versions).
     pub(crate) has_two_binaries: bool,
-    /// The number of further machines that are reserved for [strays](super::placement). This and the next fields need the real transport.
+    /// The number of further machines that are reserved for [strays](super::placement). This and
+    /// the next fields need the real transport.
     pub(crate) strays: usize,
     /// Whether the settings hold host names instead of IP addresses.
     pub(crate) has_names: bool,
@@ -97,7 +102,8 @@ pub(crate) enum Carriers {
 pub(crate) enum Uplinks {
     /// Each peer has a link with a short queue.
     Separate,
-    /// All peers share one link of this many bytes per second, behind a router that buffers two election timeouts.
+    /// All peers share one link of this many bytes per second, behind a router that buffers two
+    /// election timeouts.
     Shared(u64),
 }
 

@@ -1,6 +1,8 @@
-//! Keeps the data directories that a run has had, so that the swarm can attach any of them to a host later.
+//! Keeps the data directories that a run has had, so that the swarm can attach any of them to a
+//! host later.
 //!
-//! Every directory that leaves a machine goes onto the shelf, whichever fault removes it. So a new kind of fault adds its own cases.
+//! Every directory that leaves a machine goes onto the shelf, whichever fault removes it. So a new
+//! kind of fault adds its own cases.
 
 use raft_core::NodeId;
 

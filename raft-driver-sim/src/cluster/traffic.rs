@@ -1,4 +1,5 @@
-//! Drops or delays individual packets, and records which links carry packets, so that a search knows which ones it can disturb.
+//! Drops or delays individual packets, and records which links carry packets, so that a search
+//! knows which ones it can disturb.
 
 use core::time::Duration;
 use std::collections::BTreeSet;

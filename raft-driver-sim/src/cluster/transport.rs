@@ -23,7 +23,8 @@ pub fn address(node: NodeId) -> String {
 pub(super) enum Restart {
     Refuses,
     AcceptsAndCloses,
-    /// A soft reload: the established connections keep leading to this machine, wherever new ones go.
+    /// A soft reload: the established connections keep leading to this machine, wherever new ones
+    /// go.
     #[cfg_attr(
         not(all(test, feature = "wire")),
         allow(dead_code, reason = "the swarm moves hosts without it")
@@ -43,13 +44,15 @@ pub(super) trait Transport {
     /// Sends a copy of that transfer after this delay.
     fn send_transfer(&mut self, wires: &mut Wires, node: usize, delay: Duration);
     fn order(&mut self, wires: &mut Wires, node: usize, order: LinkOrder);
-    /// The next input that the member can accept. Each turn of a member ends with a call that returns `None`.
+    /// The next input that the member can accept. Each turn of a member ends with a call that
+    /// returns `None`.
     fn receive(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Input>;
     /// Breaks the connection between two nodes, as a fault.
     fn disconnect(&mut self, wires: &mut Wires, a: usize, b: usize);
     /// Restarts the TCP proxy of a machine, which takes until that time.
     fn restart_proxy(&mut self, _wires: &mut Wires, _node: usize, _how: Restart, _until: Time) {}
-    /// Whether this is the real transport, which routes by address and has its own datagrams below the packets.
+    /// Whether this is the real transport, which routes by address and has its own datagrams below
+    /// the packets.
     fn is_real(&self) -> bool {
         false
     }
@@ -88,7 +91,8 @@ impl Wires {
     }
 }
 
-/// A queue of future events. Events at the same nanosecond happen in the order in which they were scheduled.
+/// A queue of future events. Events at the same nanosecond happen in the order in which they were
+/// scheduled.
 pub(crate) struct Agenda<E> {
     heap: BinaryHeap<Reverse<(Time, u64, usize)>>,
     scheduled: u64,

@@ -1,7 +1,8 @@
 //! Asks a member for the verdict of `raft members`.
 //!
-//! The reports are read directly from the peers that a request and its response could reach. So a survey is never hampered by a lost
-//! datagram or an outdated address, and promises at least as much as a real one.
+//! The reports are read directly from the peers that a request and its response could reach. So a
+//! survey is never hampered by a lost datagram or an outdated address, and promises at least as
+//! much as a real one.
 
 use raft_core::{LogIndex, NodeId};
 use raft_replica::Storage;
@@ -11,7 +12,8 @@ use raft_replica::member::verdict::{Report, Survey, Verdict};
 use super::members::Cluster;
 
 impl<S: Storage> Cluster<'_, S> {
-    /// The verdict of a node that is asked now, unless it is down or suspended. Not a stable interface.
+    /// The verdict of a node that is asked now, unless it is down or suspended. Not a stable
+    /// interface.
     #[doc(hidden)]
     pub fn verdict(&self, node: NodeId) -> Option<Verdict> {
         let stats = self.member(node)?.member().stats();
@@ -51,7 +53,8 @@ impl<S: Storage> Cluster<'_, S> {
         })
     }
 
-    /// Whether the transport of one machine gets datagrams from another one. That needs no turn of its member.
+    /// Whether the transport of one machine gets datagrams from another one. That needs no turn of
+    /// its member.
     fn is_heard(&self, from: NodeId, to: NodeId) -> bool {
         self.host(from).runs()
             && !self.wires.network.is_cut(from.0 as usize, to.0 as usize)

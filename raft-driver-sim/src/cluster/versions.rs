@@ -1,7 +1,9 @@
-//! Runs two versions of the ledger in one cluster, and checks that the newer one never becomes active past a committed limit.
+//! Runs two versions of the ledger in one cluster, and checks that the newer one never becomes
+//! active past a committed limit.
 //!
-//! A second type of state machine would double the build time. To the log, an old binary is the same as a new one that is limited to the
-//! old version. So the two differ only in that, and in their results, which neither can decode if the other has stored them.
+//! A second type of state machine would double the build time. To the log, an old binary is the
+//! same as a new one that is limited to the old version. So the two differ only in that, and in
+//! their results, which neither can decode if the other has stored them.
 
 use core::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +62,8 @@ impl Versions {
         self.activated.clear();
     }
 
-    /// Records that a member runs the new version, and returns a node whose limit should have prevented that.
+    /// Records that a member runs the new version, and returns a node whose limit should have
+    /// prevented that.
     fn activate(&mut self, cluster: Option<u64>) -> Option<NodeId> {
         let is_first = self.activated.insert(cluster);
         let (holder, _) = self.limits.iter().find(|(_, limit)| **limit == cluster)?;

@@ -1,7 +1,8 @@
 //! The real transport: an [`Endpoint`] for each process, on simulated links.
 //!
-//! The content of QUIC datagrams differs from run to run, but their sizes and times do not. To stay deterministic, no fault depends on the
-//! content. Few setups have a cluster key, because encrypting and authenticating with it dominates the run time.
+//! The content of QUIC datagrams differs from run to run, but their sizes and times do not. To stay
+//! deterministic, no fault depends on the content. Few setups have a cluster key, because
+//! encrypting and authenticating with it dominates the run time.
 
 mod links;
 mod socket;
@@ -79,7 +80,8 @@ fn is_quic(datagram: &[u8]) -> bool {
     datagram[0] & 0x40 != 0 && !prefixes.iter().any(|prefix| datagram.starts_with(*prefix))
 }
 
-/// The machine that a sender reaches at an address. A twin has the address of its original, and each sender reaches one of the two.
+/// The machine that a sender reaches at an address. A twin has the address of its original, and
+/// each sender reaches one of the two.
 fn receiver_at(wires: &Wires, from: usize, address: SocketAddr) -> Option<usize> {
     let sender = NodeId(from as u64);
     let receiver = wires
@@ -237,7 +239,8 @@ impl Endpoints {
 impl Transport for Endpoints {
     fn start(&mut self, wires: &mut Wires, node: usize, member: &Member) {
         let listen = wires.addresses.of(wires.names.node_id(NodeId(node as u64)));
-        // Only durations since this instant are used, so reading the real clock does not make the run nondeterministic.
+        // Only durations since this instant are used, so reading the real clock does not make the
+        // run nondeterministic.
         let settings = Settings::of(member, listen, Instant::now());
         let mut settings = settings.expect("the setup has valid initial members");
         settings.may_fragment = false;

@@ -1,4 +1,5 @@
-//! The actions of the specification and their guards. `spec/proof/actions.py` explains them, under the same names and in the same order.
+//! The actions of the specification and their guards. `spec/proof/actions.py` explains them, under
+//! the same names and in the same order.
 
 use raft_core::{LogIndex, NodeId, Term};
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,10 @@
-//! Maps what a driver does to actions of the specification: it persists, writes, syncs, sends, applies, restarts and serves reads.
+//! Maps what a driver does to actions of the specification: it persists, writes, syncs, sends,
+//! applies, restarts and serves reads.
 //!
-//! In the specification, a new term or vote is durable at once. So a step with a `Persist`, and every step after it, is mapped only when
-//! that `Persist` is durable. If a crash comes first, these steps never happened. Nothing is hidden by this: if the driver executes one of
-//! their messages, writes or commits earlier, the specification does not have it, and the check fails.
+//! In the specification, a new term or vote is durable at once. So a step with a `Persist`, and
+//! every step after it, is mapped only when that `Persist` is durable. If a crash comes first,
+//! these steps never happened. Nothing is hidden by this: if the driver executes one of their
+//! messages, writes or commits earlier, the specification does not have it, and the check fails.
 
 use std::collections::VecDeque;
 
@@ -48,7 +50,8 @@ impl Driver {
         self.writes.push_back((kept, log));
     }
 
-    /// Lengthens the latest write, if it starts at the same index in the same term and has not been executed. Returns whether it did.
+    /// Lengthens the latest write, if it starts at the same index in the same term and has not been
+    /// executed. Returns whether it did.
     pub(super) fn extend_write(&mut self, kept: LogIndex, log: Log) -> bool {
         let latest = self.writes.range_mut(self.written..).next_back();
         let latest = latest.filter(|write| write.0 == kept && write.1.term == log.term);
@@ -103,7 +106,8 @@ impl Conformance {
         Ok(())
     }
 
-    /// The driver executes an action of the core. A `Persist` or an `Append` is not durable yet, but the installation of a snapshot is.
+    /// The driver executes an action of the core. A `Persist` or an `Append` is not durable yet,
+    /// but the installation of a snapshot is.
     pub(crate) fn executed(&mut self, id: NodeId, output: &Output) -> Checked {
         match *output {
             Output::Send { to, message } => self.sent(id, to, &message),
@@ -204,7 +208,8 @@ impl Conformance {
                 }
                 AppendResult::Refused { .. } | AppendResult::NoBase => Ok(()),
             },
-            // These can only raise a term or start a campaign, which the specification allows at any time.
+            // These can only raise a term or start a campaign, which the specification allows at
+            // any time.
             Message::RequestVoteResponse(_)
             | Message::RequestPreVote(_)
             | Message::RequestPreVoteResponse(_)
@@ -239,7 +244,8 @@ impl Conformance {
         equal(what, request.change.is_some(), has_change)
     }
 
-    /// A leader without a lease accepts a read in this state. Each read has a new number above zero.
+    /// A leader without a lease accepts a read in this state. Each read has a new number above
+    /// zero.
     pub(crate) fn read_began(&mut self, id: NodeId, read: u64, state: &State) -> Checked {
         let term = state.current_term();
         let round = Round(state.round().0 + 1);

@@ -1,7 +1,8 @@
 //! All logs that have existed in a run.
 //!
-//! Only the leader of a term appends entries of that term, and it never removes one. So the logs form a tree with one branch for each term,
-//! and a position names a whole log. The tree needs memory only for each term and each membership change.
+//! Only the leader of a term appends entries of that term, and it never removes one. So the logs
+//! form a tree with one branch for each term, and a position names a whole log. The tree needs
+//! memory only for each term and each membership change.
 
 use std::collections::BTreeMap;
 

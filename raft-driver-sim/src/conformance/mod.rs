@@ -1,13 +1,15 @@
 //! Checks that a run of real cores is a run of the specification that `spec/proof/` proves safe.
 //!
-//! The checker keeps the state of the specification beside the run. It maps each step of a core, and each action that a driver executes, to
-//! actions of the specification. It tests their guards, and compares the resulting states. So a forbidden step fails, even if it would
-//! take three more terms to lose an entry. `raft-core/docs/internals/proof.md` has an overview.
+//! The checker keeps the state of the specification beside the run. It maps each step of a core,
+//! and each action that a driver executes, to actions of the specification. It tests their guards,
+//! and compares the resulting states. So a forbidden step fails, even if it would take three more
+//! terms to lose an entry. `raft-core/docs/internals/proof.md` has an overview.
 //!
 //! - The specification: `logs`, `state` and `actions`.
 //! - The mapping: `steps` (the core) and `driver` (its disk, messages and reads).
 //! - `node` and `node_reads` feed the journals of whole `Node`s into that mapping.
-//! - `sample` records actions, so that the prover's own formulas can check this copy of the specification.
+//! - `sample` records actions, so that the prover's own formulas can check this copy of the
+//!   specification.
 
 mod actions;
 mod driver;

@@ -1,6 +1,8 @@
-//! Records the actions of a run for `spec/proof/sample.py`, which repeats them with the prover's own formulas.
+//! Records the actions of a run for `spec/proof/sample.py`, which repeats them with the prover's
+//! own formulas.
 //!
-//! A correct run cannot show that a guard here is too weak. So each action is followed by variants of recent ones, with the verdict of the guards.
+//! A correct run cannot show that a guard here is too weak. So each action is followed by variants
+//! of recent ones, with the verdict of the guards.
 
 use core::mem::{Discriminant, discriminant};
 use std::collections::HashMap;
@@ -19,7 +21,8 @@ const VARIANTS_PER_ACTION: usize = 32;
 /// How many variants of one kind are certain to be recorded.
 const RECORDED_VERDICTS: u64 = 4;
 
-/// The name of a variant, its verdict, and whether it compares two entries that differ only in their terms.
+/// The name of a variant, its verdict, and whether it compares two entries that differ only in
+/// their terms.
 type Kind = (Discriminant<Action>, Option<&'static str>, bool);
 
 #[derive(Clone, Debug)]
@@ -92,7 +95,8 @@ impl Sample {
         }
     }
 
-    /// Replaces about half of the parameters with values that matter to some node, most often the one that acts.
+    /// Replaces about half of the parameters with values that matter to some node, most often the
+    /// one that acts.
     fn vary(&mut self, spec: &Spec, id: NodeId, action: Action) -> (NodeId, Action) {
         let nodes = spec.nodes.len() as u64;
         let other = NodeId(self.random.below(nodes));
@@ -107,7 +111,8 @@ impl Sample {
         for (name, value) in varied.as_object_mut().into_iter().flatten() {
             let keeps = self.random.below(2) == 0;
             match name.as_str() {
-                // The checker forgets a read that has ended, so this is one in progress, or one that never begins.
+                // The checker forgets a read that has ended, so this is one in progress, or one
+                // that never begins.
                 "read" => *value = json!(spec.reads.keys().next().filter(|_| keeps).unwrap_or(&0)),
                 "name" => {}
                 _ if keeps => {}
@@ -130,7 +135,8 @@ impl Sample {
         (id, action)
     }
 
-    /// Sometimes lets the action compare an entry of the node with one at the same index on another branch.
+    /// Sometimes lets the action compare an entry of the node with one at the same index on another
+    /// branch.
     fn vary_branch(&mut self, spec: &Spec, id: NodeId, action: &mut Action) {
         let mine = self.some_log(spec, id);
         let branches = spec.logs.branches.values();

@@ -1,6 +1,8 @@
-//! The state of the specification, and the effect of each action on it. `spec/proof/state.py` describes the variables.
+//! The state of the specification, and the effect of each action on it. `spec/proof/state.py`
+//! describes the variables.
 //!
-//! A set of entries that contains all prefixes of its elements is stored as its longest log. The history that no guard reads is omitted.
+//! A set of entries that contains all prefixes of its elements is stored as its longest log. The
+//! history that no guard reads is omitted.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

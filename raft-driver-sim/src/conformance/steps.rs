@@ -1,7 +1,8 @@
 //! Maps one step of a core to actions of the specification, and compares the states after it.
 //!
-//! The mapping follows what the core did, and not what it should have done: its new term, vote and role, and its actions on the log. A step
-//! that maps to no action, such as a pre-vote or a heartbeat, must therefore leave all of these unchanged.
+//! The mapping follows what the core did, and not what it should have done: its new term, vote and
+//! role, and its actions on the log. A step that maps to no action, such as a pre-vote or a
+//! heartbeat, must therefore leave all of these unchanged.
 
 use raft_core::log::{Append, LogAction};
 use raft_core::message::{AppendEntries, AppendResult};
@@ -129,7 +130,8 @@ impl Conformance {
     fn map_new_entries(&mut self, step: Step<'_>, append: &Append) -> Checked {
         let id = step.id;
         let entry = end_of_write(append);
-        // An engine adds a proposal to the write of the previous one, if the driver has not taken that yet.
+        // An engine adds a proposal to the write of the previous one, if the driver has not taken
+        // that yet.
         if !self.driver(id).extend_write(append.after, entry) {
             let end = self.spec.node(id).log.index;
             equal("the index before a leader's write", append.after, end)?;
@@ -161,7 +163,8 @@ impl Conformance {
             own,
         };
         self.take(id, action)?;
-        // A write that replaced equal entries would have the same result, but a crash in it could lose acknowledged ones.
+        // A write that replaced equal entries would have the same result, but a crash in it could
+        // lose acknowledged ones.
         let after = self.spec.node(id).log;
         let kept = self.spec.logs.common(before, after).index;
         let write = append.map(|append| (append.after, end_of_write(append)));
@@ -180,7 +183,8 @@ impl Conformance {
             Output::Log(LogAction::Commit { through }) => {
                 self.take(id, self.commit_action(step, through))
             }
-            // A node that joins may install an empty snapshot, which only tells it the initial members.
+            // A node that joins may install an empty snapshot, which only tells it the initial
+            // members.
             Output::Log(LogAction::InstallSnapshot { position: entry }) => {
                 let kept = self.spec.logs.common(self.spec.node(id).log, entry);
                 self.driver(id).queue_write(kept.index, entry);
@@ -226,7 +230,8 @@ impl Conformance {
         }
     }
 
-    /// Checks that the disk will have the term and the vote after the step. The specification has no volatile copy of them.
+    /// Checks that the disk will have the term and the vote after the step. The specification has
+    /// no volatile copy of them.
     fn compare_persist(&self, step: Step<'_>) -> Checked {
         let persisted = step.outputs.iter().rev().find_map(|output| match output {
             Output::Persist(hard) => Some((hard.current_term, hard.voted_for)),
@@ -259,8 +264,8 @@ impl Conformance {
         equal("the membership", Members::of(members), config.members)
     }
 
-    /// Checks that each vote and acknowledgement that the node has recorded was sent. Otherwise only the later step that reaches a majority
-    /// would fail.
+    /// Checks that each vote and acknowledgement that the node has recorded was sent. Otherwise
+    /// only the later step that reaches a majority would fail.
     fn compare_evidence(&self, step: Step<'_>) -> Checked {
         let members = step.state.membership();
         let term = step.state.current_term();
@@ -298,7 +303,8 @@ impl Conformance {
         }
     }
 
-    /// Compares the entries on both sides of each change of the term, and so all entries that are not compacted.
+    /// Compares the entries on both sides of each change of the term, and so all entries that are
+    /// not compacted.
     fn compare_terms(&self, step: Step<'_>) -> Checked {
         let logs = &self.spec.logs;
         let node = self.spec.node(step.id);

@@ -34,7 +34,8 @@ pub fn check_driver<D: Driver>(seeds: Range<u64>) -> Result<Totals, CheckFailure
     Ok(totals)
 }
 
-/// Runs your driver once, with the requests and faults that these bytes choose. Any bytes are valid.
+/// Runs your driver once, with the requests and faults that these bytes choose. Any bytes are
+/// valid.
 ///
 /// This is the whole target for `cargo fuzz`:
 ///

@@ -192,7 +192,8 @@ impl Drilling {
         hangs.then_some(load::HUNG_JOB)
     }
 
-    /// How much longer a job takes if it has synced. A driver may write in one job and sync in another.
+    /// How much longer a job takes if it has synced. A driver may write in one job and sync in
+    /// another.
     pub(super) fn sync_time(&self) -> Duration {
         if self.stage == Some(Stage::SlowJobs) {
             SLOW_SYNC

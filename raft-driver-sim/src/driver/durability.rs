@@ -13,7 +13,8 @@ const CAUSE: &str = "a record was not durable at `synced`, or was not passed to 
 
 #[derive(Default)]
 pub(super) struct Durability {
-    /// For each node, the highest term that it has sent, and the vote that it has sent in that term.
+    /// For each node, the highest term that it has sent, and the vote that it has sent in that
+    /// term.
     votes: BTreeMap<NodeId, (Term, Option<NodeId>)>,
     /// For each node, the last entry that it has acknowledged to the latest leader.
     acknowledged: BTreeMap<NodeId, (Term, LogIndex)>,

@@ -1,7 +1,8 @@
 //! The requests of a run and their replies.
 //!
-//! Each write appends its own id to a list, so the longest list that was read gives the order of the writes, and the length of any other
-//! list gives the place of its read. That leaves only one order for the linearizability checker to try.
+//! Each write appends its own id to a list, so the longest list that was read gives the order of
+//! the writes, and the length of any other list gives the place of its read. That leaves only one
+//! order for the linearizability checker to try.
 
 use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -144,7 +145,8 @@ impl History {
         self.open.first().map(|index| &self.calls[*index])
     }
 
-    /// The nodes that have served a read since the last acknowledged write. `None` if no write from the id `first` on was acknowledged.
+    /// The nodes that have served a read since the last acknowledged write. `None` if no write from
+    /// the id `first` on was acknowledged.
     pub(super) fn readers_of_last_write(&self, first: u64) -> Option<Vec<usize>> {
         let calls = &self.calls[first as usize..];
         let is_write =
@@ -235,9 +237,11 @@ impl History {
         Ok(())
     }
 
-    /// Checks that the history is linearizable, and that no write with the reply `NoEffect` was applied.
+    /// Checks that the history is linearizable, and that no write with the reply `NoEffect` was
+    /// applied.
     pub(super) fn check_order(&self) -> Result<(), String> {
-        // A read of n numbers sorts before the write at index n. Acknowledged writes that no read has seen come last.
+        // A read of n numbers sorts before the write at index n. Acknowledged writes that no read
+        // has seen come last.
         let mut order: Vec<((usize, bool), &Call, Option<Time>)> = Vec::new();
         for (id, call) in (0..).zip(&self.calls) {
             let (place, replied) = match (call.outcome, self.places.get(&id)) {

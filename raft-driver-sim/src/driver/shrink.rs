@@ -14,8 +14,8 @@ use super::{Driver, bytes};
 use crate::random::{Random, Stream};
 use crate::time::Time;
 
-/// Shrinking stops after this many events in all, which take up to a minute. It counts no real time,
-/// so that the same failure always gives the same script.
+/// Shrinking stops after this many events in all, which take up to a minute. It counts no real
+/// time, so that the same failure always gives the same script.
 const MAX_EVENTS: u64 = 20_000_000;
 
 /// A script of this many steps is not worth more seeds.

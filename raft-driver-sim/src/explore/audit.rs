@@ -1,7 +1,8 @@
-//! Verifies after a search that the messages discarded as [obsolete](super::obsolete) really had no effect. A bug in the core could
-//! otherwise hide behind that reduction.
+//! Verifies after a search that the messages discarded as [obsolete](super::obsolete) really had no
+//! effect. A bug in the core could otherwise hide behind that reduction.
 //!
-//! For every local state that the search found, and every message addressed to that node, the audit checks that:
+//! For every local state that the search found, and every message addressed to that node, the audit
+//! checks that:
 //!
 //! - a message that is unconditionally obsolete changes nothing and causes no response;
 //! - a message that is obsolete depending on the sender's state causes at most a refusal;

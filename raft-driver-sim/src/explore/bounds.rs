@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::ExploreError;
 
-/// The bounds of a search, also called its box. A search that finds no violation says nothing about runs outside these bounds.
+/// The bounds of a search, also called its box. A search that finds no violation says nothing about
+/// runs outside these bounds.
 #[doc(alias = "box")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bounds {
@@ -17,7 +18,8 @@ pub struct Bounds {
     pub nodes: usize,
     /// The highest term. A node that has reached it starts no further election. Default: 1.
     pub terms: u64,
-    /// The maximum number of heartbeat rounds that a leader starts in one term, at least 1. Default: 1.
+    /// The maximum number of heartbeat rounds that a leader starts in one term, at least 1.
+    /// Default: 1.
     pub rounds: u64,
     /// The protocol. Default: [`Protocol::Standard`].
     pub protocol: Protocol,
@@ -28,7 +30,8 @@ pub struct Bounds {
     pub transfers: bool,
     /// Whether nodes are paused and resumed. Default: no.
     pub pauses: bool,
-    /// The maximum number of commands in a log. Default: `None`, which means that the nodes have no log and only elect leaders.
+    /// The maximum number of commands in a log. Default: `None`, which means that the nodes have no
+    /// log and only elect leaders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entries: Option<u64>,
     /// Whether nodes take snapshots and compact their logs. Default: no.
@@ -37,12 +40,12 @@ pub struct Bounds {
     /// The maximum number of membership changes in a log, at most 2. Default: 0.
     #[serde(default)]
     pub changes: u64,
-    /// Whether log writes are asynchronous, so that votes, heartbeats and timers can overtake them. A campaign still waits for
-    /// the commits that the node has counted as a leader. Default: no.
+    /// Whether log writes are asynchronous, so that votes, heartbeats and timers can overtake them.
+    /// A campaign still waits for the commits that the node has counted as a leader. Default: no.
     #[serde(default)]
     pub slow_log: bool,
-    /// Whether nodes also get [`RaiseTerm`](raft_core::Event::RaiseTerm) and any true [`LearnCommit`](raft_core::Event::LearnCommit).
-    /// Default: no.
+    /// Whether nodes also get [`RaiseTerm`](raft_core::Event::RaiseTerm) and any true
+    /// [`LearnCommit`](raft_core::Event::LearnCommit). Default: no.
     #[serde(default)]
     pub facts: bool,
     /// Whether nodes get hints, true or false, that their leader has failed. They begin without
@@ -107,7 +110,8 @@ impl Bounds {
                 return Err(ExploreError::Bounds(message));
             }
         }
-        // The model's snapshots carry no membership, and with a slow log one could arrive while another is being installed.
+        // The model's snapshots carry no membership, and with a slow log one could arrive while
+        // another is being installed.
         if self.snapshots && (self.changes > 0 || self.slow_log) {
             let message = "snapshots: cannot be combined with membership changes or a slow log: explore them separately";
             return Err(ExploreError::Bounds(message.to_owned()));
@@ -124,7 +128,8 @@ impl Bounds {
         Ok((configs.map_err(invalid)?, members))
     }
 
-    /// Whether heartbeat acknowledgements have any effect, which they do on leases and on membership changes.
+    /// Whether heartbeat acknowledgements have any effect, which they do on leases and on
+    /// membership changes.
     pub(super) fn counts_acks(&self) -> bool {
         self.protocol == Protocol::Standard || self.changes > 0
     }

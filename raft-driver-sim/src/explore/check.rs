@@ -1,4 +1,5 @@
-//! Checks a single explored step. It applies the simulator's checks, and verifies that each action depends only on durable state.
+//! Checks a single explored step. It applies the simulator's checks, and verifies that each action
+//! depends only on durable state.
 
 use raft_core::log::LogAction;
 use raft_core::message::{AppendEntries, AppendEntriesResponse, AppendResult};
@@ -73,7 +74,8 @@ impl Disk {
         }
     }
 
-    /// Executes an action, and checks that the state it depends on is on disk. `after` is the node's state after the whole step.
+    /// Executes an action, and checks that the state it depends on is on disk. `after` is the
+    /// node's state after the whole step.
     pub(super) fn carry_out(&mut self, action: &Action, after: &State) -> Result<(), String> {
         self.record(|| Record::Executed(*action));
         match *action {
@@ -170,7 +172,8 @@ impl Disk {
         })
     }
 
-    /// Checks that a request matches the leader's log, and that its commit index is not ahead of what the leader itself has applied.
+    /// Checks that a request matches the leader's log, and that its commit index is not ahead of
+    /// what the leader itself has applied.
     fn check_request(&self, request: &AppendEntries, after: &State) -> Result<(), String> {
         let committed = self.log.as_ref().map(|log| log.committed);
         ensure(committed >= Some(request.leader_commit), || {

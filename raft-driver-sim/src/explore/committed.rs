@@ -1,5 +1,6 @@
-//! Checks log matching, state machine safety and leader completeness (Figure 3 of the paper) across the cluster. The global state includes
-//! the last entry that any node saw committed, so these checks also detect an entry that is lost in a crash.
+//! Checks log matching, state machine safety and leader completeness (Figure 3 of the paper) across
+//! the cluster. The global state includes the last entry that any node saw committed, so these
+//! checks also detect an entry that is lost in a crash.
 
 use raft_core::{LogIndex, LogPosition, Term};
 
@@ -7,9 +8,11 @@ use super::ensure::ensure;
 use super::key::{Key, KeyLog, is_majority};
 use super::outcome::{QuorumEvents, Written};
 
-/// The position of the last entry that any node saw committed, packed as `term << 16 | index`. Zero if there is none.
+/// The position of the last entry that any node saw committed, packed as `term << 16 | index`. Zero
+/// if there is none.
 ///
-/// Its term is the term of the leader that committed it, because a leader commits only entries of its term directly.
+/// Its term is the term of the leader that committed it, because a leader commits only entries of
+/// its term directly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Committed(pub(super) u32);
 
@@ -102,8 +105,8 @@ impl KeyLog {
         position.index < self.base.index || self.term_at(position.index.0) == Some(position.term)
     }
 
-    /// "If two logs contain an entry with the same index and term, then the logs are identical in all entries up through the
-    /// given index."
+    /// "If two logs contain an entry with the same index and term, then the logs are identical in
+    /// all entries up through the given index."
     fn matches(&self, other: &KeyLog) -> bool {
         let first = self.base.index.max(other.base.index).0;
         let ends = [self, other].map(|log| log.base.index.0 + log.entries.len() as u64);

@@ -1,9 +1,11 @@
-//! Models the facts that a member gives its core: a higher term, and a commit that a peer has reported.
+//! Models the facts that a member gives its core: a higher term, and a commit that a peer has
+//! reported.
 //!
-//! A node may be asked at any time to raise its term. A report of a commit must be true, so each node remembers what it has committed as
-//! leader, and its term at that time. From then on, any node may learn of such an entry, either with that term or a later one, or without a
-//! term. This covers reports that are late, repeated, or older than a crash of their sender. It also covers those of followers, whose term
-//! is at least that of the leader that told them.
+//! A node may be asked at any time to raise its term. A report of a commit must be true, so each
+//! node remembers what it has committed as leader, and its term at that time. From then on, any
+//! node may learn of such an entry, either with that term or a later one, or without a term. This
+//! covers reports that are late, repeated, or older than a crash of their sender. It also covers
+//! those of followers, whose term is at least that of the leader that told them.
 
 use raft_core::report::DropReason;
 use raft_core::state::State;
@@ -68,8 +70,9 @@ pub(super) fn is_true<'a>(input: Input, nodes: impl Iterator<Item = &'a Key>) ->
     commits.any(|(entry, since)| *entry == position && term.is_none_or(|term| term >= *since))
 }
 
-/// Checks that no leader contradicts what a node has committed, because a member takes that for lost data and exits. It takes five nodes to
-/// get there, so this also checks the rule that prevents it: a node commits an entry only in the reported term or a later one.
+/// Checks that no leader contradicts what a node has committed, because a member takes that for
+/// lost data and exits. It takes five nodes to get there, so this also checks the rule that
+/// prevents it: a node commits an entry only in the reported term or a later one.
 pub(super) fn check(
     input: &Input,
     before: &State,

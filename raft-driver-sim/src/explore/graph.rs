@@ -1,8 +1,10 @@
-//! Writes the state graph, one JSON object per line, so that it can be compared with a formal specification.
+//! Writes the state graph, one JSON object per line, so that it can be compared with a formal
+//! specification.
 //!
-//! The first line holds the bounds. It is followed by the states, `{"state", "nodes", "sent"}`, and the transitions,
-//! `{"from", "to", "node", "what"}`. The initial state has new nodes and no messages. To compare graphs state by state, disable symmetry
-//! reduction and keep obsolete messages.
+//! The first line holds the bounds. It is followed by the states, `{"state", "nodes", "sent"}`, and
+//! the transitions, `{"from", "to", "node", "what"}`. The initial state has new nodes and no
+//! messages. To compare graphs state by state, disable symmetry reduction and keep obsolete
+//! messages.
 
 use std::io::{self, Write};
 
@@ -54,7 +56,8 @@ fn describe(tables: &Tables, number: u64, state: &Global) -> serde_json::Value {
     json!({ "state": number, "nodes": nodes, "sent": sent })
 }
 
-/// The transitions from a state. If the search stopped before expanding the state, a violation may cut the list short.
+/// The transitions from a state. If the search stopped before expanding the state, a violation may
+/// cut the list short.
 fn successors_of(tables: &mut Tables, state: &Global) -> Vec<(Taken, Global)> {
     loop {
         let mut found = Vec::new();

@@ -1,8 +1,9 @@
-//! Checks votes, leaders, confirmed rounds and leases against the history of the cluster. The nodes' local states and the set of all
-//! messages ever sent contain everything that these checks need.
+//! Checks votes, leaders, confirmed rounds and leases against the history of the cluster. The
+//! nodes' local states and the set of all messages ever sent contain everything that these checks
+//! need.
 //!
-//! Together the checks imply that no term ever has two leaders: every leader has the votes of a majority, and no voter votes twice in a
-//! term.
+//! Together the checks imply that no term ever has two leaders: every leader has the votes of a
+//! majority, and no voter votes twice in a term.
 
 use raft_core::message::Round;
 use raft_core::{Message, Term};
@@ -66,9 +67,10 @@ impl History<'_> {
         known.is_some_and(|key| is_majority(voters, key.voters(self.nodes.len())))
     }
 
-    /// Checks leases without a clock. A lease expires before any voter of the majority that confirmed it is free to vote for another
-    /// leader. So no later leader may exist while all of these voters still refuse votes. This also covers the lease of a former leader,
-    /// whose application may not have stopped yet. A transfer is exempt, because it ends the lease first.
+    /// Checks leases without a clock. A lease expires before any voter of the majority that
+    /// confirmed it is free to vote for another leader. So no later leader may exist while all of
+    /// these voters still refuse votes. This also covers the lease of a former leader, whose
+    /// application may not have stopped yet. A transfer is exempt, because it ends the lease first.
     fn check_leases(&self) -> Result<(), String> {
         for holder in &self.nodes {
             let Some(lease) = holder.held_lease() else {

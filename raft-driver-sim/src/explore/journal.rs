@@ -1,7 +1,8 @@
 //! Connects the explorer to the [checker of the specification](crate::conformance).
 //!
-//! That checker needs the history of a run, which a search merges away. So each outcome of a step has a journal, which a
-//! [run](super::run) passes on. After a search, its transitions are repeated as runs.
+//! That checker needs the history of a run, which a search merges away. So each outcome of a step
+//! has a journal, which a [run](super::run) passes on. After a search, its transitions are repeated
+//! as runs.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use super::trace::Trace;
 use super::transitions::{Interrupt, successors};
 use crate::conformance::{Checked, Conformance};
 
-/// How many transitions of a search are repeated. A run takes about a hundred times as long for one as the search does.
+/// How many transitions of a search are repeated. A run takes about a hundred times as long for one
+/// as the search does.
 const MAX_REPEATED_TRANSITIONS: usize = 20_000;
 
 /// Something that a node with a log has done.
@@ -55,9 +57,11 @@ impl Record {
     }
 }
 
-/// Repeats the transitions of a completed search, each after one of the runs that reach its state. Returns the first violation.
+/// Repeats the transitions of a completed search, each after one of the runs that reach its state.
+/// Returns the first violation.
 ///
-/// It continues with the newest and the oldest state in turn, so that a part of a large search has both long runs and short ones.
+/// It continues with the newest and the oldest state in turn, so that a part of a large search has
+/// both long runs and short ones.
 pub(super) fn repeat_search(tables: &mut Tables) -> Result<Option<Trace>, ExploreError> {
     let bounds = tables.bounds;
     let mut seen = HashSet::from([tables.initial]);

@@ -1,5 +1,6 @@
-//! The key of a local state: the parts that determine a node's future behaviour, as plain data in which node ids can be permuted. The
-//! search treats local states with equal keys as the same state.
+//! The key of a local state: the parts that determine a node's future behaviour, as plain data in
+//! which node ids can be permuted. The search treats local states with equal keys as the same
+//! state.
 
 use raft_core::config::Protocol;
 use raft_core::log::{Append, LogAction};
@@ -13,7 +14,8 @@ use super::facts::Commits;
 use super::log::{Entry, Log, appends};
 use super::step::change_renamed;
 
-/// By acknowledging a leader's round, a voter promises to refuse votes until part one of its election timeout ends. Leases depend on this.
+/// By acknowledging a leader's round, a voter promises to refuse votes until part one of its
+/// election timeout ends. Leases depend on this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub(super) struct Promise {
     pub(super) leader: u8,
@@ -22,8 +24,8 @@ pub(super) struct Promise {
     pub(super) round: u64,
 }
 
-/// The lease of a former leader that saw a higher term or crashed. Its application may still be running under this lease. The lease ends
-/// with part one of the node's own election timeout.
+/// The lease of a former leader that saw a higher term or crashed. Its application may still be
+/// running under this lease. The lease ends with part one of the node's own election timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 pub(super) struct Lease {
     pub(super) term: u64,
@@ -33,13 +35,17 @@ pub(super) struct Lease {
     pub(super) voters: u8,
 }
 
-/// Identifies a local state. Two nodes with equal keys behave identically from now on, for every input within the bounds.
+/// Identifies a local state. Two nodes with equal keys behave identically from now on, for every
+/// input within the bounds.
 ///
 /// The key omits these parts of a state, because no input within the bounds depends on them:
 /// - the sequence numbers of timers, because a stale number has no effect;
-/// - a leader's `last_to_answer`, which selects the target of a transfer that names none, whereas the search always names one;
-/// - a leader's `armed_at`, which decides whether a running timer is reset, whereas here a timer may fire at any time;
-/// - the rounds that voters acknowledged, when no further round can be confirmed (in plain Raft and during a transfer);
+/// - a leader's `last_to_answer`, which selects the target of a transfer that names none, whereas
+///   the search always names one;
+/// - a leader's `armed_at`, which decides whether a running timer is reset, whereas here a timer
+///   may fire at any time;
+/// - the rounds that voters acknowledged, when no further round can be confirmed (in plain Raft and
+///   during a transfer);
 /// - the nonce of the pre-vote request (see [`Local::event`](super::local::Local::event));
 /// - the disk, which is checked to equal the hard state after every step.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
@@ -67,7 +73,8 @@ pub(super) struct Key {
     pub(super) commits: Commits,
 }
 
-/// The log of a node. The key leaves out what a leader will send next to a follower: see [`ranges`](super::ranges).
+/// The log of a node. The key leaves out what a leader will send next to a follower: see
+/// [`ranges`](super::ranges).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub(super) struct KeyLog {
     pub(super) base: LogPosition,
@@ -84,7 +91,8 @@ pub(super) struct KeyLog {
     counted: Option<LogPosition>,
     /// A bit mask of the voters.
     pub(super) voters: u8,
-    /// The last entry known to match the current leader's log, and the highest commit index received from that leader.
+    /// The last entry known to match the current leader's log, and the highest commit index
+    /// received from that leader.
     pub(super) leader: (LogIndex, LogIndex),
     /// What a leader knows about each node's log, indexed by node.
     pub(super) followers: Vec<Follower>,
@@ -95,7 +103,8 @@ pub(super) struct KeyLog {
 /// A leader's knowledge of a follower's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub(super) struct Follower {
-    /// The last entry that the follower is known to have. Zero if it cannot affect the next commit, a liveness check or a transfer.
+    /// The last entry that the follower is known to have. Zero if it cannot affect the next commit,
+    /// a liveness check or a transfer.
     matched: LogIndex,
     /// The next entry to send, and the send mode. `None` if liveness is not checked.
     next: Option<(LogIndex, SendMode)>,
@@ -278,7 +287,8 @@ impl Key {
 }
 
 impl Key {
-    /// Whether `piece` can be skipped, because another piece of the same message is certain to have the same effect.
+    /// Whether `piece` can be skipped, because another piece of the same message is certain to have
+    /// the same effect.
     pub(super) fn ignores(&self, piece: &Message, whole: &Message) -> bool {
         let (Message::AppendEntries(piece), Message::AppendEntries(whole)) = (piece, whole) else {
             return false;
@@ -287,7 +297,8 @@ impl Key {
         piece.leader_commit < known.min(whole.leader_commit)
     }
 
-    /// Whether an acknowledgement of entry `through` by node `from`, in this term, can still contribute to a commit.
+    /// Whether an acknowledgement of entry `through` by node `from`, in this term, can still
+    /// contribute to a commit.
     pub(super) fn counts(&self, from: u8, through: LogIndex, bounds: &Bounds) -> bool {
         let Some(log) = &self.log else {
             return false;

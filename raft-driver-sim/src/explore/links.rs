@@ -35,7 +35,8 @@ impl Links {
         self.carries(one, other) && self.carries(other, one)
     }
 
-    /// Whether a node can be elected, which requires two-way links to enough nodes to form a majority with them.
+    /// Whether a node can be elected, which requires two-way links to enough nodes to form a
+    /// majority with them.
     pub(super) fn can_elect(self, node: usize, nodes: usize) -> bool {
         let talks = |other: &usize| *other == node || self.both_ways(node, *other);
         (0..nodes).filter(talks).count() * 2 > nodes
@@ -66,9 +67,11 @@ impl fmt::Display for Links {
 /// A family of networks with broken links, on which liveness is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Network {
-    /// One link is broken in one direction, or one node cannot receive at all, or one node cannot send at all.
+    /// One link is broken in one direction, or one node cannot receive at all, or one node cannot
+    /// send at all.
     OneWay,
-    /// Every combination of two-way links, for at most 5 nodes. This includes chains, stars and isolated nodes.
+    /// Every combination of two-way links, for at most 5 nodes. This includes chains, stars and
+    /// isolated nodes.
     TwoWay,
     /// Every combination of one-way links, for at most 4 nodes.
     Every,
@@ -87,7 +90,8 @@ impl Network {
         }
     }
 
-    /// The networks of this family that have a broken link but can still elect a leader. Empty if there are too many to enumerate.
+    /// The networks of this family that have a broken link but can still elect a leader. Empty if
+    /// there are too many to enumerate.
     pub(super) fn links(self, nodes: usize) -> Vec<Links> {
         let mut found: Vec<Links> = match self {
             Network::Every if nodes <= 4 => subsets(nodes, false),

@@ -1,4 +1,5 @@
-//! One node of the explored cluster: a real Raft core, plus the bookkeeping that the checks need. Its state is called a local state.
+//! One node of the explored cluster: a real Raft core, plus the bookkeeping that the checks need.
+//! Its state is called a local state.
 
 use core::convert::Infallible;
 use core::time::Duration;
@@ -18,8 +19,8 @@ use super::key::{Key, Lease, Promise, number};
 use super::log::Log;
 use super::step::Input;
 
-/// A random generator that always returns 0. It affects only timer durations, which the explorer ignores, and the nonce of the first
-/// pre-vote request.
+/// A random generator that always returns 0. It affects only timer durations, which the explorer
+/// ignores, and the nonce of the first pre-vote request.
 #[derive(Clone, Debug)]
 pub(super) struct Zero;
 
@@ -124,13 +125,15 @@ impl Local {
 
     /// Converts an input to an event of the core. A crash and a completed write have no event.
     ///
-    /// A real node gives each pre-vote request a nonce, counting from a random number after each restart. That would make the state space
-    /// infinite, so the explorer's network carries the requested term instead. A response for the term of the current request is delivered
-    /// with that request's nonce, and any other response with a different one.
+    /// A real node gives each pre-vote request a nonce, counting from a random number after each
+    /// restart. That would make the state space infinite, so the explorer's network carries the
+    /// requested term instead. A response for the term of the current request is delivered with
+    /// that request's nonce, and any other response with a different one.
     ///
-    /// No real run is lost: where a real node would ignore a response that is accepted here, the search also contains the run in which that
-    /// response never arrives. Some runs are added, in which a response to an earlier request for the same term is accepted. The invariants
-    /// hold in those runs too, and the number of restarts needs no bound.
+    /// No real run is lost: where a real node would ignore a response that is accepted here, the
+    /// search also contains the run in which that response never arrives. Some runs are added, in
+    /// which a response to an earlier request for the same term is accepted. The invariants hold in
+    /// those runs too, and the number of restarts needs no bound.
     pub(super) fn event(&self, input: &Input) -> Option<Event> {
         Some(match *input {
             Input::Crash | Input::CrashWithTransfer { .. } | Input::ToggleLease | Input::Write => {
@@ -174,8 +177,8 @@ impl Local {
         })
     }
 
-    /// The node after a restart. It still refuses votes, because part one of its election timeout starts again. Its lease is kept too,
-    /// because the application may keep running under it.
+    /// The node after a restart. It still refuses votes, because part one of its election timeout
+    /// starts again. Its lease is kept too, because the application may keep running under it.
     pub(super) fn restarted(&self, disk: &Disk, lease: Option<Lease>) -> Result<Restored, String> {
         self.restarted_with(self.raft.config(), disk, lease)
     }
@@ -269,7 +272,8 @@ fn restore(config: &Config, members: &Membership, disk: &Disk) -> Result<Restore
     Ok((local, disk.journal))
 }
 
-/// The event for a received snapshot. The membership is the current one, because snapshots are never combined with membership changes.
+/// The event for a received snapshot. The membership is the current one, because snapshots are
+/// never combined with membership changes.
 pub(super) fn snapshot_received(raft: &Raft<Zero>, position: LogPosition) -> Event {
     let members = Box::new(raft.state().membership().clone());
     Event::SnapshotReceived { position, members }

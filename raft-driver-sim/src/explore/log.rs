@@ -1,7 +1,7 @@
 //! The model of an explored node's log on disk.
 //!
-//! An entry is only a term and an optional membership change. A leader creates at most one entry per index in its term, so index and term
-//! already identify a command.
+//! An entry is only a term and an optional membership change. A leader creates at most one entry
+//! per index in its term, so index and term already identify a command.
 
 use raft_core::log::{Append, Change, Entries, LogAction, StoredLog};
 use raft_core::message::AppendEntries;
@@ -30,11 +30,13 @@ pub(super) struct Log {
     pub(super) snapshot: LogPosition,
     /// The last entry that was reported as committed. This is volatile state.
     pub(super) committed: LogIndex,
-    /// The pending writes of a slow log, and the actions that depend on them. The first element is a write.
+    /// The pending writes of a slow log, and the actions that depend on them. The first element is
+    /// a write.
     pub(super) waiting: Vec<Action>,
     /// The last commit in `waiting` that this node has counted as a leader.
     pub(super) counted: Option<LogPosition>,
-    /// Whether [keys](super::key::Key) include what a leader sends next. Only the liveness check depends on that.
+    /// Whether [keys](super::key::Key) include what a leader sends next. Only the liveness check
+    /// depends on that.
     pub(super) exact: bool,
     /// Whether heartbeat acknowledgements have any effect.
     pub(super) counts_acks: bool,
@@ -92,7 +94,8 @@ impl Log {
         Some(LogPosition { term, index })
     }
 
-    /// The number of commands, which excludes membership changes and the no-op entry that starts each term.
+    /// The number of commands, which excludes membership changes and the no-op entry that starts
+    /// each term.
     pub(super) fn commands(&self) -> u64 {
         let before = [self.base.term].into_iter();
         let before = before.chain(self.entries.iter().map(|entry| entry.term));
@@ -130,8 +133,9 @@ impl Log {
         Ok(())
     }
 
-    /// Queues an action behind the pending writes. A response that a queued one covers is dropped. So is a leader's `AppendEntries`,
-    /// because the explorer [publishes the whole log](super::ranges) instead.
+    /// Queues an action behind the pending writes. A response that a queued one covers is dropped.
+    /// So is a leader's `AppendEntries`, because the explorer [publishes the whole
+    /// log](super::ranges) instead.
     pub(super) fn wait(&mut self, action: Action) {
         let sent = |waiting: &Action| match (waiting, action) {
             (
@@ -175,7 +179,8 @@ impl Log {
         self.after(self.waiting.len())
     }
 
-    /// The part of the log that a leader may have sent. Entries may overtake a pending write, but the commit index may not.
+    /// The part of the log that a leader may have sent. Entries may overtake a pending write, but
+    /// the commit index may not.
     pub(super) fn sent(&self) -> Log {
         let commits = |action: &Action| matches!(action, Action::Log(LogAction::Commit { .. }));
         let first = self.waiting.iter().position(commits);

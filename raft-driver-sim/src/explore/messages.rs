@@ -1,7 +1,7 @@
 //! Numbers all distinct messages, so that a set of messages can be stored as a bit set.
 //!
-//! The network is the set of all messages ever sent. Each of them may arrive at any time, in any order, any number of
-//! times, or never. This covers loss, duplication, reordering and replay.
+//! The network is the set of all messages ever sent. Each of them may arrive at any time, in any
+//! order, any number of times, or never. This covers loss, duplication, reordering and replay.
 
 use std::collections::HashMap;
 
@@ -27,8 +27,8 @@ pub(super) struct Envelope {
     pub(super) message: Message,
 }
 
-/// The table of messages. Each content is registered for all pairs of sender and receiver at once, so a message's number is
-/// `content * pairs + pair`.
+/// The table of messages. Each content is registered for all pairs of sender and receiver at once,
+/// so a message's number is `content * pairs + pair`.
 pub(super) struct Messages {
     nodes: usize,
     contents: Vec<Message>,
@@ -37,7 +37,8 @@ pub(super) struct Messages {
     received_by: Vec<MessageSet>,
     /// By message, the messages that [contradict](Envelope::contradicts) it.
     contradictions: Vec<Option<Box<MessageSet>>>,
-    /// For each replication message: the messages that [cover](covers) it, and the messages that it covers.
+    /// For each replication message: the messages that [cover](covers) it, and the messages that it
+    /// covers.
     cover: Vec<Option<Box<[MessageSet; 2]>>>,
 }
 
@@ -155,7 +156,8 @@ impl Messages {
 }
 
 impl Envelope {
-    /// Whether the two messages together prove that a term has two leaders, or that a voter voted twice in one term.
+    /// Whether the two messages together prove that a term has two leaders, or that a voter voted
+    /// twice in one term.
     pub(super) fn contradicts(&self, other: &Envelope) -> bool {
         if self.message.term() != other.message.term() {
             return false;

@@ -1,31 +1,40 @@
-//! Decides which messages are obsolete, which means that they can no longer affect any node. The search discards them, so that states that
-//! differ only in obsolete messages are merged.
+//! Decides which messages are obsolete, which means that they can no longer affect any node. The
+//! search discards them, so that states that differ only in obsolete messages are merged.
 //!
-//! Terms never decrease, because the term is durable after every step. So a message that a higher term has made obsolete stays obsolete. A
-//! message is obsolete in these cases, where "the last term" is the highest one that the bounds allow:
+//! Terms never decrease, because the term is durable after every step. So a message that a higher
+//! term has made obsolete stays obsolete. A message is obsolete in these cases, where "the last
+//! term" is the highest one that the bounds allow:
 //!
-//! - It is a refusal, and its term is not above the receiver's, because a refusal conveys only a term. The exception is a leader's refusal
-//!   of a pre-vote, which also tells a pre-candidate in the same term that the leader is alive.
+//! - It is a refusal, and its term is not above the receiver's, because a refusal conveys only a
+//!   term. The exception is a leader's refusal of a pre-vote, which also tells a pre-candidate in
+//!   the same term that the leader is alive.
 //! - It grants a pre-vote, and the receiver has reached the requested term.
-//! - It acknowledges a round, and the receiver can no longer lead in that term, has started a transfer, or has already counted this
-//!   acknowledgement and confirmed the round. Plain Raft confirms no rounds, so there it is always obsolete.
-//! - It is a `TimeoutNow`, and the receiver is in a higher term, or the next term is out of bounds. A paused or removed receiver starts no
-//!   election, but still learns the term from it.
-//! - It requests a pre-vote, membership changes are disabled, the receiver has reached the requested term, and the sender is in the last
-//!   term. The receiver refuses, and the refusal cannot raise the sender's term.
-//! - It is a vote request or heartbeat, the receiver is in a higher term, and the sender is in the last term. It causes only a refusal.
-//! - It grants a vote, the receiver is no longer a candidate in that term, and the sender is in a higher term, so that it cannot vote in
-//!   that term again.
-//! - It is a replication message, and the receiver is in a higher term, because the model [sends no refusals](super::ranges) for these. An
-//!   acknowledgement is also obsolete if the receiver has committed the entries or is not the leader.
+//! - It acknowledges a round, and the receiver can no longer lead in that term, has started a
+//!   transfer, or has already counted this acknowledgement and confirmed the round. Plain Raft
+//!   confirms no rounds, so there it is always obsolete.
+//! - It is a `TimeoutNow`, and the receiver is in a higher term, or the next term is out of bounds.
+//!   A paused or removed receiver starts no election, but still learns the term from it.
+//! - It requests a pre-vote, membership changes are disabled, the receiver has reached the
+//!   requested term, and the sender is in the last term. The receiver refuses, and the refusal
+//!   cannot raise the sender's term.
+//! - It is a vote request or heartbeat, the receiver is in a higher term, and the sender is in the
+//!   last term. It causes only a refusal.
+//! - It grants a vote, the receiver is no longer a candidate in that term, and the sender is in a
+//!   higher term, so that it cannot vote in that term again.
+//! - It is a replication message, and the receiver is in a higher term, because the model [sends no
+//!   refusals](super::ranges) for these. An acknowledgement is also obsolete if the receiver has
+//!   committed the entries or is not the leader.
 //!
-//! With two membership changes, a voter may leave and rejoin. Its old responses to the leader then become relevant again.
+//! With two membership changes, a voter may leave and rejoin. Its old responses to the leader then
+//! become relevant again.
 //!
-//! The [history](super::history) checks lose no information. They look for a candidate's votes, a leader's acknowledgements and a voter's
-//! second vote only while that node is in the same term. The heartbeats that they look for come from a later leader, whose term is higher
-//! than the receiver's.
+//! The [history](super::history) checks lose no information. They look for a candidate's votes, a
+//! leader's acknowledgements and a voter's second vote only while that node is in the same term.
+//! The heartbeats that they look for come from a later leader, whose term is higher than the
+//! receiver's.
 //!
-//! This argument assumes that the core is correct, so an [audit](super::audit) verifies it at the end of every search.
+//! This argument assumes that the core is correct, so an [audit](super::audit) verifies it at the
+//! end of every search.
 
 use raft_core::Message;
 use raft_core::message::AppendResult;
@@ -90,7 +99,8 @@ impl Obsolete {
         insert(&mut self.certain, message);
     }
 
-    /// A mask of the messages in one word of a set that are not obsolete, given the classification of every node.
+    /// A mask of the messages in one word of a set that are not obsolete, given the classification
+    /// of every node.
     pub(super) fn useful<'a>(nodes: impl Iterator<Item = &'a Obsolete>, word: usize) -> u64 {
         let mut certain = 0;
         let mut as_receiver = 0;

@@ -1,7 +1,8 @@
-//! Executes one step of one node and enumerates its outcomes: the completed step, and every distinct crash during it.
+//! Executes one step of one node and enumerates its outcomes: the completed step, and every
+//! distinct crash during it.
 //!
-//! [`Local::outcomes`] is the only code that executes an explored step. A search memoizes its results in [tables](super::tables), and a
-//! [run](super::run) calls it for every step.
+//! [`Local::outcomes`] is the only code that executes an explored step. A search memoizes its
+//! results in [tables](super::tables), and a [run](super::run) calls it for every step.
 
 use raft_core::log::{Append, Change, Entries, LogAction};
 use raft_core::message::{AppendEntries, Round};
@@ -32,7 +33,8 @@ pub(super) struct Outcome {
     pub(super) journal: Vec<Record>,
 }
 
-/// What a node concluded in a completed step. Each conclusion needs a majority, which the [history](super::history) must confirm.
+/// What a node concluded in a completed step. Each conclusion needs a majority, which the
+/// [history](super::history) must confirm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct QuorumEvents {
     /// The term whose leadership was gained.
@@ -66,13 +68,16 @@ struct Execution<'a> {
 }
 
 impl Local {
-    /// All outcomes of a step: first the completed step, then a crash after each prefix of its actions that has a different effect from the
-    /// next shorter prefix. Empty if the input is impossible or the step exceeds the bounds.
+    /// All outcomes of a step: first the completed step, then a crash after each prefix of its
+    /// actions that has a different effect from the next shorter prefix. Empty if the input is
+    /// impossible or the step exceeds the bounds.
     ///
-    /// A broadcast of one message counts as one action. A crash in the middle of it is equivalent to losing the remaining copies, which the
-    /// search covers anyway. Treating the sends separately would also depend on the order of the voters, which would break symmetry.
+    /// A broadcast of one message counts as one action. A crash in the middle of it is equivalent
+    /// to losing the remaining copies, which the search covers anyway. Treating the sends
+    /// separately would also depend on the order of the voters, which would break symmetry.
     ///
-    /// A crash during a write leaves any prefix of the new entries on disk, after the conflicting old entries have been deleted.
+    /// A crash during a write leaves any prefix of the new entries on disk, after the conflicting
+    /// old entries have been deleted.
     pub(super) fn outcomes(&self, input: &Input, bounds: &Bounds) -> Result<Vec<Outcome>, String> {
         if !self.accepts(input, bounds) {
             return Ok(Vec::new());
@@ -176,8 +181,9 @@ impl Local {
         )
     }
 
-    /// Whether the step begins a campaign while a commit that this node has counted waits for a slow log. A driver executes nothing
-    /// of such a step until the write is complete, which is the same as taking the step then.
+    /// Whether the step begins a campaign while a commit that this node has counted waits for a
+    /// slow log. A driver executes nothing of such a step until the write is complete, which is the
+    /// same as taking the step then.
     fn campaign_waits(&self, after: &State) -> bool {
         let campaigns = after.current_term() > self.raft.state().current_term()
             && after.voted_for() == Some(self.raft.config().id());
@@ -186,7 +192,8 @@ impl Local {
 }
 
 impl Execution<'_> {
-    /// Executes the actions in order. With a slow log, new writes and the actions that depend on them are queued instead.
+    /// Executes the actions in order. With a slow log, new writes and the actions that depend on
+    /// them are queued instead.
     fn carry_out_all(&mut self, actions: &[Action], slow_log: bool) -> Result<(), String> {
         let last_effect = actions.iter().rposition(has_effect).unwrap_or(0);
         for (index, action) in actions.iter().enumerate() {
@@ -209,7 +216,8 @@ impl Execution<'_> {
         self.disk.finish(self.after.raft.state())
     }
 
-    /// Queues an action if it has to wait for a write, and returns whether it did. A leader sends entries before it writes them.
+    /// Queues an action if it has to wait for a write, and returns whether it did. A leader sends
+    /// entries before it writes them.
     fn wait(&mut self, action: &Action) -> bool {
         let Some(log) = &mut self.disk.log else {
             return false;
@@ -232,8 +240,8 @@ impl Execution<'_> {
         waits
     }
 
-    /// Adds the outcomes for a crash before and during a write. With a log, crashes elsewhere are omitted: they only lose messages, and any
-    /// message may be lost anyway.
+    /// Adds the outcomes for a crash before and during a write. With a log, crashes elsewhere are
+    /// omitted: they only lose messages, and any message may be lost anyway.
     fn crash_before(&mut self, action: &Action, index: usize) -> Result<(), String> {
         match action {
             Action::Persist(_) | Action::Log(LogAction::InstallSnapshot { .. }) if index > 0 => {
@@ -277,7 +285,8 @@ impl Execution<'_> {
         Ok(())
     }
 
-    /// Adds the outcomes in which a crash tears a write. A leader has already sent the entries by then.
+    /// Adds the outcomes in which a crash tears a write. A leader has already sent the entries by
+    /// then.
     fn crash_in_write(&mut self, append: &Append, index: usize) -> Result<(), String> {
         let Some(whole) = self.disk.log.clone() else {
             return Ok(());
@@ -305,8 +314,8 @@ impl Execution<'_> {
     /// Makes the leader's whole log available to all other nodes: see [`ranges`](super::ranges).
     fn publish(&mut self, log: Option<Log>) {
         let state = self.after.raft.state();
-        // Behind a waiting commit, a slow log may still hold entries that the node has replaced since. A real leader sends nothing until
-        // that commit is executed.
+        // Behind a waiting commit, a slow log may still hold entries that the node has replaced
+        // since. A real leader sends nothing until that commit is executed.
         let is_current = |log: &Log| {
             let last = log.last();
             state.log().and_then(|log| log.term_at(last.index)) == Some(last.term)
@@ -350,8 +359,9 @@ impl Execution<'_> {
             } => {}
             Action::Send { to, message } => {
                 self.sent.push((number(to), by_term(message)));
-                // With a log, a node acknowledges the latest heartbeat again even after part one of its timeout has ended. That does not
-                // oblige it to refuse votes, because the lease of that round has expired by then.
+                // With a log, a node acknowledges the latest heartbeat again even after part one of
+                // its timeout has ended. That does not oblige it to refuse votes, because the lease
+                // of that round has expired by then.
                 let is_binding = self.disk.log.is_none() || self.after.raft.state().in_part_one();
                 if self.is_leased && is_binding {
                     self.after.promise(to, &message);
@@ -362,7 +372,8 @@ impl Execution<'_> {
                 self.after.lease = None;
             }
             Action::Leadership(Leadership::Lost { reason, .. }) => {
-                // A transfer ends the lease. After 2T without a majority, the lease has long expired.
+                // A transfer ends the lease. After 2T without a majority, the lease has long
+                // expired.
                 let lease: Option<Lease> = self.after.lease;
                 self.after.lease = lease.filter(|_| reason == LostReason::HigherTerm);
             }
@@ -431,15 +442,17 @@ fn pre_vote_won(before: &State, input: &Input, after: &State) -> Option<u64> {
     won.then_some(before.current_term().0 + 1)
 }
 
-/// Normalizes a message for the explorer's network. A pre-vote request uses the requested term as its nonce. A response keeps its `leading`
-/// flag only if the requester may be in the leader's term, because the flag has no effect on other nodes.
+/// Normalizes a message for the explorer's network. A pre-vote request uses the requested term as
+/// its nonce. A response keeps its `leading` flag only if the requester may be in the leader's
+/// term, because the flag has no effect on other nodes.
 pub(super) fn by_term(mut message: Message) -> Message {
     match &mut message {
         Message::RequestPreVote(request) => request.nonce = request.prospective_term.0,
         Message::RequestPreVoteResponse(response) => {
             response.leading &= response.nonce == response.term.0 + 1;
         }
-        // A lower commit index only makes the leader resend its own, which the network already holds.
+        // A lower commit index only makes the leader resend its own, which the network already
+        // holds.
         Message::HeartbeatResponse(response) => response.commit = LogIndex(0),
         _ => {}
     }
@@ -456,7 +469,8 @@ fn has_effect(action: &Action) -> bool {
     }
 }
 
-/// Whether the leader would send this message to `to`. Members get every entry, but get their own removal only once it is committed.
+/// Whether the leader would send this message to `to`. Members get every entry, but get their own
+/// removal only once it is committed.
 fn is_published_to(state: &State, to: u8, message: &AppendEntries) -> bool {
     let id = NodeId(to.into());
     if message.change == Some(Change::Remove(id)) {

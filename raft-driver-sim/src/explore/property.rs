@@ -1,7 +1,7 @@
 //! Checks a caller's own property.
 //!
-//! The tables keep neither events nor actions, and omit the steps that change nothing. So each step of each state is executed again here,
-//! and a search without a property pays nothing.
+//! The tables keep neither events nor actions, and omit the steps that change nothing. So each step
+//! of each state is executed again here, and a search without a property pays nothing.
 
 use raft_core::state::State;
 use raft_core::{Action, Event, NodeId};

@@ -1,12 +1,15 @@
-//! Models replication messages compactly. One message for each range of entries would make the state space far too large.
+//! Models replication messages compactly. One message for each range of entries would make the
+//! state space far too large.
 //!
-//! Instead, a leader publishes its whole log to all other nodes whenever it changes. A follower may receive any piece of it: any range of
-//! entries, with any commit index that the leader has had in this term. Likewise, an acknowledgement covers all acknowledgements of fewer
-//! entries. A newer message therefore replaces the older ones that it covers, and the network holds only a few.
+//! Instead, a leader publishes its whole log to all other nodes whenever it changes. A follower may
+//! receive any piece of it: any range of entries, with any commit index that the leader has had in
+//! this term. Likewise, an acknowledgement covers all acknowledgements of fewer entries. A newer
+//! message therefore replaces the older ones that it covers, and the network holds only a few.
 //!
-//! No run of a real cluster is lost, because the explorer checks that every message of the core is such a piece. Some runs are added: a
-//! real leader sends fewer pieces, and its record of what to send next has no effect here. The invariants must hold in those runs too,
-//! because a driver may split a range into pieces, lose them and resend them.
+//! No run of a real cluster is lost, because the explorer checks that every message of the core is
+//! such a piece. Some runs are added: a real leader sends fewer pieces, and its record of what to
+//! send next has no effect here. The invariants must hold in those runs too, because a driver may
+//! split a range into pieces, lose them and resend them.
 
 use raft_core::log::Entries;
 use raft_core::message::{AppendEntries, AppendResult};
@@ -14,8 +17,9 @@ use raft_core::{LogIndex, LogPosition, Message, Term};
 
 use super::step::Input;
 
-/// Whether the model's network carries the message. It drops refusals of entries, which convey only what to send next and a higher term.
-/// The former has no effect here, and the refusal of a heartbeat conveys the latter.
+/// Whether the model's network carries the message. It drops refusals of entries, which convey only
+/// what to send next and a higher term. The former has no effect here, and the refusal of a
+/// heartbeat conveys the latter.
 pub(super) fn is_carried(message: &Message) -> bool {
     match message {
         Message::AppendEntriesResponse(response) => {
@@ -28,7 +32,8 @@ pub(super) fn is_carried(message: &Message) -> bool {
 /// Whether `message` subsumes `other`, given that both have the same sender and receiver.
 pub(super) fn covers(message: &Message, other: &Message) -> bool {
     match (message, other) {
-        // An offer of a snapshot represents the snapshot itself, and the sender keeps only the newest one.
+        // An offer of a snapshot represents the snapshot itself, and the sender keeps only the
+        // newest one.
         (Message::AppendEntries(offer), Message::AppendEntries(other))
             if offer.compacted && other.compacted =>
         {

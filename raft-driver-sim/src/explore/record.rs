@@ -15,7 +15,8 @@ use crate::world::ObservedFault;
 const STEP_NANOS: u64 = 1_000_000;
 
 impl Trace {
-    /// Converts the steps into a recording that can be drawn. It shows no timers or leases, because a search has no clock.
+    /// Converts the steps into a recording that can be drawn. It shows no timers or leases, because
+    /// a search has no clock.
     ///
     /// # Errors
     ///
@@ -78,7 +79,8 @@ fn started(t: u64, local: &Local) -> Record {
     }
 }
 
-/// Adds the records for a step's input, and for the actions that the node executed before any crash.
+/// Adds the records for a step's input, and for the actions that the node executed before any
+/// crash.
 fn stepped(t: u64, local: &Local, step: &Step, records: &mut Vec<Record>) {
     let node = local.raft.config().id();
     let mut raft = local.raft.clone();

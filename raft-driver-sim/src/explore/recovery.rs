@@ -1,29 +1,37 @@
-//! The liveness check: from every state, the cluster must be able to elect a leader again. A state from which it cannot is a dead end. This
-//! finds bugs that the safety checks miss, because a cluster that never elects a leader violates no invariant.
+//! The liveness check: from every state, the cluster must be able to elect a leader again. A state
+//! from which it cannot is a dead end. This finds bugs that the safety checks miss, because a
+//! cluster that never elects a leader violates no invariant.
 //!
-//! A recovery starts by dropping all messages in flight. From then on, some links always work and the others never do. Only a node that can
-//! exchange messages with a majority can win an election and remain leader. For each such node, the check assumes that its election timer
-//! always fires first among the nodes that can win, and requires that:
+//! A recovery starts by dropping all messages in flight. From then on, some links always work and
+//! the others never do. Only a node that can exchange messages with a majority can win an election
+//! and remain leader. For each such node, the check assumes that its election timer always fires
+//! first among the nodes that can win, and requires that:
 //!
-//! - within [`ELECTION_TURNS`] turns, a leader's rounds are acknowledged by a majority, or by all nodes if all links work;
+//! - within [`ELECTION_TURNS`] turns, a leader's rounds are acknowledged by a majority, or by all
+//!   nodes if all links work;
 //! - that leader keeps its term for [`STABLE_TURNS`] more turns, even if some nodes cannot hear it.
 //!
-//! The leader need not be the chosen node. If all links work, only the chosen node starts elections, so every node must be able to bring
-//! about a leader on its own. With broken links there are two trials: the nodes that cannot win have the longest timeouts in the first, and
-//! the shortest in the second.
+//! The leader need not be the chosen node. If all links work, only the chosen node starts
+//! elections, so every node must be able to bring about a leader on its own. With broken links
+//! there are two trials: the nodes that cannot win have the longest timeouts in the first, and the
+//! shortest in the second.
 //!
-//! In a real cluster, timeouts are random, so there is a nonzero probability that one node has the shortest timeout for many turns in a
-//! row. A real cluster therefore elects a leader with probability 1 as long as the links do not change.
+//! In a real cluster, timeouts are random, so there is a nonzero probability that one node has the
+//! shortest timeout for many turns in a row. A real cluster therefore elects a leader with
+//! probability 1 as long as the links do not change.
 //!
-//! A turn represents T, the minimum election timeout. First, heartbeats and retransmissions are sent, and all messages on working links are
-//! delivered. Then the timers that are due fire. Part one of an election timeout and a transfer each take one turn, and check-quorum (2T
-//! plus half a heartbeat interval) takes three. Part two takes no turn on a fast node and one on a slow node. A candidacy takes one turn on
-//! a fast node and two on a slow node.
+//! A turn represents T, the minimum election timeout. First, heartbeats and retransmissions are
+//! sent, and all messages on working links are delivered. Then the timers that are due fire. Part
+//! one of an election timeout and a transfer each take one turn, and check-quorum (2T plus half a
+//! heartbeat interval) takes three. Part two takes no turn on a fast node and one on a slow node. A
+//! candidacy takes one turn on a fast node and two on a slow node.
 //!
-//! Seven turns are enough for the worst case. A node that cannot win may still become leader, with votes that it already has and votes that
-//! reach it over one-way links. Its candidacy lasts two turns, and voters may become free to vote in the second. It then leads for three
-//! turns without a majority, so its last followers are free to vote in the sixth turn. In the seventh, the chosen node has won and a
-//! majority acknowledges it. It learns any higher terms from refusals and requests along the way.
+//! Seven turns are enough for the worst case. A node that cannot win may still become leader, with
+//! votes that it already has and votes that reach it over one-way links. Its candidacy lasts two
+//! turns, and voters may become free to vote in the second. It then leads for three turns without a
+//! majority, so its last followers are free to vote in the sixth turn. In the seventh, the chosen
+//! node has won and a majority acknowledges it. It learns any higher terms from refusals and
+//! requests along the way.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::{Mutex, PoisonError};
@@ -43,9 +51,11 @@ pub(super) const ELECTION_TURNS: usize = 7;
 const STABLE_TURNS: usize = 4;
 /// A timeout that is longer than any trial, in turns.
 const NEVER: u8 = 100;
-/// How often the fastest node may time out in one turn: once for each higher term that it learns from a refusal.
+/// How often the fastest node may time out in one turn: once for each higher term that it learns
+/// from a refusal.
 const TIMEOUTS_PER_TURN: usize = 3;
-/// A cluster that exchanges this many messages without a timer firing is considered to be in a loop.
+/// A cluster that exchanges this many messages without a timer firing is considered to be in a
+/// loop.
 const MAX_MESSAGES: usize = 100_000;
 
 /// A state from which a cluster does not recover.
@@ -113,7 +123,8 @@ impl Recovery {
     }
 }
 
-/// The turn, counted from 0, in which the cluster has a leader again. With two trials, it is the later of the two.
+/// The turn, counted from 0, in which the cluster has a leader again. With two trials, it is the
+/// later of the two.
 fn find_leader(nodes: &[Raft<Zero>], links: Links, first: usize) -> Result<usize, String> {
     let cannot_win: Vec<usize> = (0..nodes.len())
         .filter(|node| !links.can_elect(*node, nodes.len()))
@@ -126,8 +137,9 @@ fn find_leader(nodes: &[Raft<Zero>], links: Links, first: usize) -> Result<usize
     Ok(turn.max(second))
 }
 
-/// Whether a node is a voter according to the most up-to-date log. A node that does not know that it was removed would disrupt plain Raft
-/// forever (section 4.2.3 of the thesis), so here it starts no election.
+/// Whether a node is a voter according to the most up-to-date log. A node that does not know that
+/// it was removed would disrupt plain Raft forever (section 4.2.3 of the thesis), so here it starts
+/// no election.
 fn votes(nodes: &[Raft<Zero>], node: usize) -> bool {
     let latest = nodes.iter().max_by_key(|node| node.state().last_log());
     latest.is_some_and(|latest| {
@@ -145,8 +157,9 @@ fn wins(nodes: &[Raft<Zero>], node: usize) -> bool {
     voters.clone().filter(behind).count() * 2 > voters.count()
 }
 
-/// Whether a recovery must succeed with this node as the fastest. A node that cannot win passes its term on to the others, but not to a
-/// node that it believes to be removed, which would then always be one term behind.
+/// Whether a recovery must succeed with this node as the fastest. A node that cannot win passes its
+/// term on to the others, but not to a node that it believes to be removed, which would then always
+/// be one term behind.
 fn starts(nodes: &[Raft<Zero>], node: usize) -> bool {
     let voters = |node: &Raft<Zero>| node.state().membership().voters().collect::<Vec<_>>();
     let agree = nodes
@@ -163,7 +176,8 @@ struct Trial<'a> {
     first: usize,
     /// Nodes that are even faster.
     faster: &'a [usize],
-    /// For each node, the sequence number of its election timer and the number of turns since the timer was set.
+    /// For each node, the sequence number of its election timer and the number of turns since the
+    /// timer was set.
     ages: [(Option<u64>, u8); Bounds::MAX_NODES],
 }
 
@@ -201,7 +215,8 @@ impl<'a> Trial<'a> {
         Err(self.fails(&format!("there is no leader after {ELECTION_TURNS} turns")))
     }
 
-    /// Proposes an entry. The leader must commit it, and its followers must learn that within one turn.
+    /// Proposes an entry. The leader must commit it, and its followers must learn that within one
+    /// turn.
     fn commit(&mut self, leader: usize) -> Result<(), String> {
         if self.nodes[leader].state().log().is_none() {
             return Ok(());

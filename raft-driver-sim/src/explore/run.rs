@@ -1,5 +1,5 @@
-//! Executes and checks one sequence of steps, for replays and random walks. Unlike a search, a run uses no tables, so its length is
-//! unlimited.
+//! Executes and checks one sequence of steps, for replays and random walks. Unlike a search, a run
+//! uses no tables, so its length is unlimited.
 
 use raft_core::{NodeId, Raft};
 
@@ -111,7 +111,8 @@ impl Run {
         })
     }
 
-    /// Whether the node exists and, if the step delivers a message, whether that message was sent. A fact must be true.
+    /// Whether the node exists and, if the step delivers a message, whether that message was sent.
+    /// A fact must be true.
     fn is_possible(&self, step: &Step) -> bool {
         let Some(received) = self.received.get(usize::from(step.node)) else {
             return false;

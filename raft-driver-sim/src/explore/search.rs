@@ -1,4 +1,5 @@
-//! The breadth-first search. It completes one level before starting the next, so the first counterexample is a shortest one.
+//! The breadth-first search. It completes one level before starting the next, so the first
+//! counterexample is a shortest one.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -329,8 +330,8 @@ impl Search {
     }
 }
 
-/// The number of words that the local states occupy in a row, at two nodes per word. The last committed entry needs as much space as a
-/// node.
+/// The number of words that the local states occupy in a row, at two nodes per word. The last
+/// committed entry needs as much space as a node.
 fn local_words(bounds: &Bounds) -> usize {
     (bounds.nodes + usize::from(bounds.entries.is_some())).div_ceil(2)
 }

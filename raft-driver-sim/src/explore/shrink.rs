@@ -1,4 +1,5 @@
-//! Shrinks the counterexample of a random walk, in which most steps are irrelevant to the violation.
+//! Shrinks the counterexample of a random walk, in which most steps are irrelevant to the
+//! violation.
 
 use raft_core::Message;
 use raft_core::message::AppendResult;
@@ -7,7 +8,8 @@ use super::run::{Effect, Run};
 use super::step::{Input, Step};
 use super::trace::Trace;
 
-/// Removes ever smaller groups of steps, down to single steps, as long as the same invariant is violated.
+/// Removes ever smaller groups of steps, down to single steps, as long as the same invariant is
+/// violated.
 pub(super) fn shrink(mut best: Trace) -> Trace {
     let mut size = best.len();
     while size > 0 {
@@ -31,8 +33,9 @@ pub(super) fn shrink(mut best: Trace) -> Trace {
     best
 }
 
-/// Executes those steps that are possible, and returns them if they violate the same invariant as `wanted`. Removing an election lowers all
-/// later terms, so a message that is no longer sent is replaced with the latest similar one.
+/// Executes those steps that are possible, and returns them if they violate the same invariant as
+/// `wanted`. Removing an election lowers all later terms, so a message that is no longer sent is
+/// replaced with the latest similar one.
 fn attempt<'a>(wanted: &Trace, steps: impl Iterator<Item = &'a Step>) -> Option<Trace> {
     let mut run = Run::new(wanted.bounds).ok()?;
     let mut taken = Vec::new();

@@ -1,4 +1,5 @@
-//! A step of the model: an input to one node, and optionally a crash while the node executes the resulting actions.
+//! A step of the model: an input to one node, and optionally a crash while the node executes the
+//! resulting actions.
 
 use core::fmt;
 

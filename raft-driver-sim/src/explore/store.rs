@@ -1,5 +1,5 @@
-//! The set of visited states. Each state is a row of words. The set is split into 64 parts, each with its own lock, so that threads rarely
-//! contend.
+//! The set of visited states. Each state is a row of words. The set is split into 64 parts, each
+//! with its own lock, so that threads rarely contend.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -7,8 +7,8 @@ const PARTS: usize = 64;
 /// The number of rows in a block. Allocating in blocks lets the set grow without copying rows.
 const BLOCK_ROWS: usize = 1 << 12;
 
-/// Hashes a row. Rows are also compared word for word, so a collision cannot lose a state. Trailing zeros are ignored, so widening a row
-/// does not change its hash.
+/// Hashes a row. Rows are also compared word for word, so a collision cannot lose a state. Trailing
+/// zeros are ignored, so widening a row does not change its hash.
 fn hash(row: &[u64]) -> u64 {
     let end = row
         .iter()
@@ -51,8 +51,8 @@ struct Part {
     /// Rows of `width` words, each followed by the number of its parent state.
     blocks: Vec<Vec<u64>>,
     len: usize,
-    /// A hash table with open addressing. A free slot is 0. Any other holds the low 32 bits of the hash in its upper half, and the row's
-    /// index plus 1 in its lower half.
+    /// A hash table with open addressing. A free slot is 0. Any other holds the low 32 bits of the
+    /// hash in its upper half, and the row's index plus 1 in its lower half.
     slots: Vec<u64>,
     /// The range of rows in the current level of the search.
     level: (usize, usize),
@@ -63,8 +63,8 @@ struct Part {
 /// How many states are buffered for a part before they are inserted.
 const BATCH_ROWS: usize = 48;
 
-/// States waiting to be inserted, grouped by part. Cache misses on the hash table dominate the search, and inserting in batches lets the
-/// processor overlap them.
+/// States waiting to be inserted, grouped by part. Cache misses on the hash table dominate the
+/// search, and inserting in batches lets the processor overlap them.
 pub(super) struct Batch {
     parts: Vec<Waiting>,
 }

@@ -1,12 +1,12 @@
-//! Symmetry reduction. Permuting the node ids of a state does not change its behaviour, so the search stores only one representative of all
-//! states that differ only in their node ids.
+//! Symmetry reduction. Permuting the node ids of a state does not change its behaviour, so the
+//! search stores only one representative of all states that differ only in their node ids.
 
 use super::bounds::Bounds;
 use super::committed::Committed;
 use super::messages::{MAX_WORDS, MessageSet, Messages, insert, members};
 
-/// A state of the cluster: the numbers of the nodes' local states, the last committed entry, and the set of all messages
-/// ever sent.
+/// A state of the cluster: the numbers of the nodes' local states, the last committed entry, and
+/// the set of all messages ever sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Global {
     pub(super) locals: [u32; Bounds::MAX_NODES],
@@ -91,7 +91,8 @@ impl Permutations {
         }
     }
 
-    /// Registers new local states, numbered from `first`. `orbit` lists one of them under every permutation, which yields all of them.
+    /// Registers new local states, numbered from `first`. `orbit` lists one of them under every
+    /// permutation, which yields all of them.
     pub(super) fn add_locals(&mut self, first: u32, orbit: &[u32]) {
         let count = self.list.len();
         let end = orbit.iter().max().map_or(first, |last| last + 1);
@@ -103,7 +104,8 @@ impl Permutations {
         }
     }
 
-    /// The representative of all states that differ from `state` only in their node ids, and the number of these states.
+    /// The representative of all states that differ from `state` only in their node ids, and the
+    /// number of these states.
     pub(super) fn canonical(&self, state: &Global) -> (Global, u32) {
         if self.list.len() == 1 {
             return (*state, 1);
@@ -132,7 +134,8 @@ impl Permutations {
         (best, self.list.len() as u32 / same.max(1))
     }
 
-    /// The renamed local states, and whether they are smaller than `best`. `None` if they are larger.
+    /// The renamed local states, and whether they are smaller than `best`. `None` if they are
+    /// larger.
     #[inline]
     fn rename_locals(
         &self,

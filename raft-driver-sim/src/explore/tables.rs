@@ -1,5 +1,5 @@
-//! Memoizes the steps of local states. Many global states share a local state, so each local state and message gets a number, and each step
-//! is executed only once.
+//! Memoizes the steps of local states. Many global states share a local state, so each local state
+//! and message gets a number, and each step is executed only once.
 
 use std::collections::HashMap;
 
@@ -42,7 +42,8 @@ impl Transition {
 /// Why a step could not be added.
 #[derive(Clone, Debug)]
 pub(super) enum Failure {
-    /// The step violates an invariant. The number identifies the piece of the message that was delivered.
+    /// The step violates an invariant. The number identifies the piece of the message that was
+    /// delivered.
     Violation(String, u16),
     TooManyMessages,
 }
@@ -58,7 +59,8 @@ struct Entry {
     key: Key,
     /// The numbers of the possible inputs, messages excluded.
     inputs: Vec<u32>,
-    /// By the number of an input: 0 if unknown, otherwise the index of a list of transitions, plus 1.
+    /// By the number of an input: 0 if unknown, otherwise the index of a list of transitions,
+    /// plus 1.
     known: Vec<u32>,
     /// Messages that have no effect.
     inert: MessageSet,
@@ -321,8 +323,9 @@ impl Tables {
         self.permutations.renamed_local(local, number.unwrap_or(0))
     }
 
-    /// Returns the number of a local state. A new state is registered under every permutation of the node ids. `make` repeats the step with
-    /// permuted ids, which also checks that the core behaves symmetrically.
+    /// Returns the number of a local state. A new state is registered under every permutation of
+    /// the node ids. `make` repeats the step with permuted ids, which also checks that the core
+    /// behaves symmetrically.
     fn enter(
         &mut self,
         local: Local,

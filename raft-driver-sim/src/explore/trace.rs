@@ -1,4 +1,5 @@
-//! Counterexamples: the steps that lead to a violation, in a form that can be printed, saved and replayed.
+//! Counterexamples: the steps that lead to a violation, in a form that can be printed, saved and
+//! replayed.
 
 use core::fmt;
 
@@ -18,7 +19,8 @@ use super::symmetry::Global;
 use super::tables::Tables;
 use super::transitions::{Interrupt, Taken, successors};
 
-/// A counterexample: the steps from the initial state to a violation. It can be saved and loaded with serde.
+/// A counterexample: the steps from the initial state to a violation. It can be saved and loaded
+/// with serde.
 #[doc(alias = "counterexample")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trace {
@@ -62,8 +64,9 @@ impl Trace {
 
     /// The trace of a violation that a search found.
     ///
-    /// The search permutes the node ids of every state. So this repeats the transitions with fixed ids, and then applies the permutation
-    /// that yields the violating state. That matters because the order of a node's messages depends on the ids.
+    /// The search permutes the node ids of every state. So this repeats the transitions with fixed
+    /// ids, and then applies the permutation that yields the violating state. That matters because
+    /// the order of a node's messages depends on the ids.
     pub(super) fn to(search: &Search, found: &Found) -> Trace {
         let mut tables = search.tables_mut();
         let mut state = tables.initial;
@@ -100,7 +103,8 @@ impl Trace {
         Recovery::new(vec![self.links.unwrap_or(all)])
     }
 
-    /// Replays and describes the steps, with the built-in checks. A [property of your own](super::explore_with) is not checked again.
+    /// Replays and describes the steps, with the built-in checks. A [property of your
+    /// own](super::explore_with) is not checked again.
     ///
     /// # Errors
     ///

@@ -1,4 +1,5 @@
-//! Enumerates and checks the transitions from a global state, using the memoized steps in the tables.
+//! Enumerates and checks the transitions from a global state, using the memoized steps in the
+//! tables.
 
 use super::history::{History, contradiction};
 use super::messages::{contains, insert, members};

@@ -1,9 +1,11 @@
 //! Random walks, which apply the same checks to bounds that are too large for an exhaustive search.
 //!
-//! A walk is divided into parts, each with its own random generator, so the result does not depend on the number of threads. A part
-//! consists of runs from the initial state. A run ends after [`MAX_RUN_STEPS`] steps, or when nothing has changed for a while. Each run
-//! chooses its own weights for the kinds of steps, so that stale messages or crashes are rare in one run and frequent in another. Liveness
-//! is checked from a sample of the states, and from the last state of each run.
+//! A walk is divided into parts, each with its own random generator, so the result does not depend
+//! on the number of threads. A part consists of runs from the initial state. A run ends after
+//! [`MAX_RUN_STEPS`] steps, or when nothing has changed for a while. Each run chooses its own
+//! weights for the kinds of steps, so that stale messages or crashes are rare in one run and
+//! frequent in another. Liveness is checked from a sample of the states, and from the last state of
+//! each run.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -48,7 +50,8 @@ pub struct Walk {
     pub seed: u64,
     /// The number of threads, which does not affect the steps.
     pub threads: usize,
-    /// Whether liveness is checked: with any node timing out first, the cluster must elect a leader again.
+    /// Whether liveness is checked: with any node timing out first, the cluster must elect a leader
+    /// again.
     #[doc(alias = "liveness")]
     pub dead_ends: bool,
 }
@@ -78,7 +81,8 @@ pub struct Walked {
     pub violation: Option<Trace>,
 }
 
-/// Takes a random walk within `bounds`. `progress` is called about once per second, from any thread.
+/// Takes a random walk within `bounds`. `progress` is called about once per second, from any
+/// thread.
 ///
 /// # Errors
 ///
@@ -127,7 +131,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Walker {
-    /// Runs parts until none is left. All parts before the first violation are completed, so the result does not depend on thread timing.
+    /// Runs parts until none is left. All parts before the first violation are completed, so the
+    /// result does not depend on thread timing.
     fn work(&self, progress: &(dyn Fn(&Walked) + Sync)) {
         loop {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
@@ -317,8 +322,8 @@ impl Weights {
         }
     }
 
-    /// A random step, or `None` if the chosen kind of step is impossible. `arrived` counts the messages that were delivered to each node or
-    /// skipped.
+    /// A random step, or `None` if the chosen kind of step is impossible. `arrived` counts the
+    /// messages that were delivered to each node or skipped.
     fn step(&self, random: &mut Random, run: &Run, arrived: &mut [usize]) -> Option<Step> {
         let node = random.below(arrived.len() as u64) as usize;
         let mut input = self.input(random, run, node, &mut arrived[node])?;

@@ -21,8 +21,8 @@ type Condition<'a, S> = Box<dyn Fn(&S) -> bool + 'a>;
 type DatabaseRuns<'a, C> =
     Box<dyn Fn(Range<u64>, &mut dyn Judge<C>) -> Result<(), CheckFailure> + 'a>;
 
-/// Tests a state machine with random commands: against your own invariants, in clusters with faults, and beside its previous version. The
-/// guide "Test your application" has more.
+/// Tests a state machine with random commands: against your own invariants, in clusters with
+/// faults, and beside its previous version. The guide "Test your application" has more.
 ///
 /// ```
 /// use std::collections::BTreeMap;
@@ -67,8 +67,8 @@ type DatabaseRuns<'a, C> =
 /// # Ok::<(), raft_driver_sim::CheckFailure>(())
 /// ```
 ///
-/// `P` is the place of one node's files, for a state on disk. To share a check between tests, return a `Check<'static, Shop>` from a
-/// function.
+/// `P` is the place of one node's files, for a state on disk. To share a check between tests,
+/// return a `Check<'static, Shop>` from a function.
 ///
 /// # Kinds of check
 ///
@@ -84,8 +84,8 @@ type DatabaseRuns<'a, C> =
 /// | every single fault in short scenarios, for a state in memory; use `--release` | [`run_every_fault`](Check::run_every_fault) | [`check_every_fault`](crate::check_every_fault) |
 /// | an upgrade | [`run_upgrade_from`](Check::run_upgrade_from) | [`check_upgrade`](crate::check_upgrade), [`check_database_upgrade`](crate::check_database_upgrade) |
 ///
-/// A shorthand has no invariants, and its generator does not see the state. It prints the [`Coverage`], which `cargo test -- --nocapture`
-/// shows.
+/// A shorthand has no invariants, and its generator does not see the state. It prints the
+/// [`Coverage`], which `cargo test -- --nocapture` shows.
 #[must_use = "a check does nothing until it is run"]
 pub struct Check<'a, S: Storage, P = ()> {
     pub(super) open: Box<dyn Fn(&mut P) -> S + 'a>,
@@ -103,8 +103,9 @@ pub struct Check<'a, S: Storage, P = ()> {
 impl<'a, S: Storage + Clone + 'a> Check<'a, S> {
     /// Checks a state in memory.
     ///
-    /// `command` generates a random command from a recent state. As with real clients, other commands may be applied before it. The check
-    /// itself sends the command of the [alarm](StateMachine::alarm).
+    /// `command` generates a random command from a recent state. As with real clients, other
+    /// commands may be applied before it. The check itself sends the command of the
+    /// [alarm](StateMachine::alarm).
     pub fn new(initial: S, command: impl Fn(&mut Random, &S) -> S::Command + 'a) -> Self
     where
         S: Serialize + DeserializeOwned,
@@ -125,7 +126,8 @@ impl<'a, S: Storage + Clone + 'a> Check<'a, S> {
         }
     }
 
-    /// Runs the systematic search of [`check_every_fault`](crate::check_every_fault), which does not use the seeds.
+    /// Runs the systematic search of [`check_every_fault`](crate::check_every_fault), which does
+    /// not use the seeds.
     ///
     /// # Errors
     ///
@@ -148,9 +150,11 @@ impl<'a, S: Storage + Clone + 'a> Check<'a, S> {
 }
 
 impl<'a, D: Database + 'a, P: Default + 'a> Check<'a, OnDisk<D>, P> {
-    /// Checks a [`Database`]. [`check_database`](crate::check_database) explains `open`, and which rules [`run`](Check::run) then tests.
+    /// Checks a [`Database`]. [`check_database`](crate::check_database) explains `open`, and which
+    /// rules [`run`](Check::run) then tests.
     ///
-    /// An invariant gets an [`OnDisk`], which dereferences to the database. All commands are committed by then.
+    /// An invariant gets an [`OnDisk`], which dereferences to the database. All commands are
+    /// committed by then.
     pub fn database(
         open: impl Fn(&mut P) -> D + 'a,
         command: impl Fn(&mut Random, &D) -> D::Command + 'a,
@@ -172,7 +176,8 @@ impl<'a, D: Database + 'a, P: Default + 'a> Check<'a, OnDisk<D>, P> {
 }
 
 impl<'a, S: Storage, P: Default> Check<'a, S, P> {
-    /// Checks a state machine that implements [`Storage`] itself. [`check_on_disk`](crate::check_on_disk) explains `open`.
+    /// Checks a state machine that implements [`Storage`] itself.
+    /// [`check_on_disk`](crate::check_on_disk) explains `open`.
     pub fn on_disk(
         open: impl Fn(&mut P) -> S + 'a,
         command: impl Fn(&mut Random, &S) -> S::Command + 'a,
@@ -189,9 +194,11 @@ impl<'a, S: Storage, P: Default> Check<'a, S, P> {
         }
     }
 
-    /// Adds a condition that must hold after every command. It may also panic, as `assert_eq!` does, to add its own message.
+    /// Adds a condition that must hold after every command. It may also panic, as `assert_eq!`
+    /// does, to add its own message.
     ///
-    /// It applies once the state machine's [`VERSION`](StateMachine::VERSION) is active, so it can rely on a migration.
+    /// It applies once the state machine's [`VERSION`](StateMachine::VERSION) is active, so it can
+    /// rely on a migration.
     ///
     /// It sees only the state, so to check a rule about time, store `at.time` there.
     pub fn invariant(mut self, name: impl Into<String>, holds: impl Fn(&S) -> bool + 'a) -> Self {
@@ -204,10 +211,12 @@ impl<'a, S: Storage, P: Default> Check<'a, S, P> {
         Check { seeds, ..self }
     }
 
-    /// For the old version in [`run_upgrade_from`](Check::run_upgrade_from): describes commands at which its `apply` panics, aborts or never
-    /// returns. Only the new version then applies them, and it may do so in any way. The upgrade fails if no such command was generated.
+    /// For the old version in [`run_upgrade_from`](Check::run_upgrade_from): describes commands at
+    /// which its `apply` panics, aborts or never returns. Only the new version then applies them,
+    /// and it may do so in any way. The upgrade fails if no such command was generated.
     ///
-    /// The check cannot verify this. A condition that also matches commands which the old version survives hides changes to them.
+    /// The check cannot verify this. A condition that also matches commands which the old version
+    /// survives hides changes to them.
     #[doc(alias = "hotfix")]
     pub fn stops_at(mut self, stops: impl Fn(&S, &S::Command, &At) -> bool + 'a) -> Self {
         self.stops_at.push(Box::new(stops));
@@ -216,18 +225,21 @@ impl<'a, S: Storage, P: Default> Check<'a, S, P> {
 
     /// Runs two parts for each seed:
     ///
-    /// 1. A cluster gets 200 commands while nodes crash and packets are lost, as [`check`](crate::check) describes. All members must have
-    ///    equal states and results.
-    /// 2. Two copies of the state get 500 commands without a cluster, and one of them often loads a snapshot. Up to months pass, so timers
-    ///    fire.
+    /// 1. A cluster gets 200 commands while nodes crash and packets are lost, as
+    ///    [`check`](crate::check) describes. All members must have equal states and results.
+    /// 2. Two copies of the state get 500 commands without a cluster, and one of them often loads a
+    ///    snapshot. Up to months pass, so timers fire.
     ///
-    /// The second part also stops its clients five times, and lets up to 60 alarms fire, each an hour late. It fails if an alarm stays due
-    /// while its command changes nothing 30 times in a row, because a leader would propose that command for ever. It misses such an alarm
-    /// if the command always changes something else, such as a counter. Storing `at.time` or `at.index` does not hide it.
+    /// The second part also stops its clients five times, and lets up to 60 alarms fire, each an
+    /// hour late. It fails if an alarm stays due while its command changes nothing 30 times in a
+    /// row, because a leader would propose that command for ever. It misses such an alarm if the
+    /// command always changes something else, such as a counter. Storing `at.time` or `at.index`
+    /// does not hide it.
     ///
     /// # Errors
     ///
-    /// The first [`CheckFailure`]. For a broken invariant or a panic, it lists a few commands that lead there.
+    /// The first [`CheckFailure`]. For a broken invariant or a panic, it lists a few commands that
+    /// lead there.
     pub fn run(&self) -> Result<Coverage, CheckFailure> {
         let mut judge = (self, Coverage::default());
         let plan = Plan {
@@ -243,12 +255,14 @@ impl<'a, S: Storage, P: Default> Check<'a, S, P> {
         Ok(judge.1)
     }
 
-    /// Tests the upgrade from `old` to this version, as [`check_upgrade`](crate::check_upgrade) describes, with the seeds of `self`. The
-    /// invariants of `old` must hold until the activation, and those of `self` after it.
+    /// Tests the upgrade from `old` to this version, as [`check_upgrade`](crate::check_upgrade)
+    /// describes, with the seeds of `self`. The invariants of `old` must hold until the activation,
+    /// and those of `self` after it.
     ///
     /// # Errors
     ///
-    /// The first [`CheckFailure`], which names the command or field, and the remedy. Its recording is empty.
+    /// The first [`CheckFailure`], which names the command or field, and the remedy. Its recording
+    /// is empty.
     pub fn run_upgrade_from<Old: Storage>(
         &self,
         old: &Check<'_, Old, P>,

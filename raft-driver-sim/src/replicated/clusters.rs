@@ -109,7 +109,8 @@ pub(super) fn check_by<D: Default, S: Storage>(
         // A state machine that draws random numbers may fail in another way, or not at all.
         let result = in_history.and(again).and(in_cluster);
         let mut explanation = result.expect_err("one has failed");
-        // A cluster shows only that states differ. A sequence also names the field and the commands.
+        // A cluster shows only that states differ. A sequence also names the field and the
+        // commands.
         explanation.extend(
             in_sequences
                 .err()

@@ -1,4 +1,5 @@
-//! Counts what the commands of a check have done, because a check also passes if the state machine rejects them all.
+//! Counts what the commands of a check have done, because a check also passes if the state machine
+//! rejects them all.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -10,13 +11,15 @@ use serde::de::DeserializeOwned;
 /// The only row for a command type without variants.
 const ANY_COMMAND: &str = "command";
 
-/// For each variant of the command, how often a [`Check`](crate::Check) ran it, and how often that changed the state. It prints as a table.
+/// For each variant of the command, how often a [`Check`](crate::Check) ran it, and how often that
+/// changed the state. It prints as a table.
 ///
-/// Variants have the names that serde stores, and an `alias` appears as a variant that never ran. A struct counts by its field whose enum has
-/// the most variants. Any other type has the single variant `command`.
+/// Variants have the names that serde stores, and an `alias` appears as a variant that never ran. A
+/// struct counts by its field whose enum has the most variants. Any other type has the single
+/// variant `command`.
 ///
-/// Any change of the state counts, so that number says little if every command stores the time or increments a counter. In an upgrade, the
-/// migration counts for the command that runs it.
+/// Any change of the state counts, so that number says little if every command stores the time or
+/// increments a counter. In an upgrade, the migration counts for the command that runs it.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Coverage {
     variants: BTreeMap<String, Counts>,
@@ -45,7 +48,8 @@ fn variants_of<C: DeserializeOwned>(field: Option<&str>) -> Vec<String> {
 
 /// The fields of a command that may have its variant. `None` stands for the command itself.
 fn places_of_variant<C: DeserializeOwned>(shape: &Shape) -> Vec<Option<&str>> {
-    // With a flattened field, serde writes a struct or a tagged variant as a map. A real map, unlike those, reads the value of any key.
+    // With a flattened field, serde writes a struct or a tagged variant as a map. A real map,
+    // unlike those, reads the value of any key.
     let has_fields = || variants_of::<C>(None).is_empty() && variants_of::<C>(Some("?")).is_empty();
     match shape {
         Shape::Struct(fields) => fields.keys().map(|name| Some(name.as_str())).collect(),
@@ -87,7 +91,8 @@ impl Coverage {
             .map_or(0, |counts| counts.changes)
     }
 
-    /// The variants that never changed the state, including those that never ran, in alphabetical order.
+    /// The variants that never changed the state, including those that never ran, in alphabetical
+    /// order.
     pub fn without_effect(&self) -> Vec<&str> {
         let idle = self
             .variants

@@ -1,4 +1,5 @@
-//! Tests a user's [`Database`]. Each rule of the trait is first tried on its own, so that a failure can name it.
+//! Tests a user's [`Database`]. Each rule of the trait is first tried on its own, so that a failure
+//! can name it.
 
 mod faults;
 mod rules;
@@ -15,26 +16,30 @@ use crate::random::Random;
 use faults::Faulty;
 use rules::Rules;
 
-/// Like [`check`](crate::check), for a [`Database`] on real files. It is a shorthand for [`Check::database`].
+/// Like [`check`](crate::check), for a [`Database`] on real files. It is a shorthand for
+/// [`Check::database`].
 ///
-/// `P` is the place of one database, such as a temporary directory. `open` opens the database there, and creates it if necessary. A
-/// crash drops the database without a commit, and opens it again. Databases are compared by their
-/// [fingerprint](Database::fingerprint), so supply one.
+/// `P` is the place of one database, such as a temporary directory. `open` opens the database
+/// there, and creates it if necessary. A crash drops the database without a commit, and opens it
+/// again. Databases are compared by their [fingerprint](Database::fingerprint), so supply one.
 ///
-/// For each seed, this first tests the rules of the trait one by one. The same commands must give the same results and contents on another
-/// host, in other batches, and after a rollback, a restart or an import. Exports and imports get streams that fail. Then it runs a cluster
-/// in which members also find their disks full, and import an export while they run. A check that passes takes at least a second, so that
-/// it notices a database that reads the clock.
+/// For each seed, this first tests the rules of the trait one by one. The same commands must give
+/// the same results and contents on another host, in other batches, and after a rollback, a restart
+/// or an import. Exports and imports get streams that fail. Then it runs a cluster in which members
+/// also find their disks full, and import an export while they run. A check that passes takes at
+/// least a second, so that it notices a database that reads the clock.
 ///
 /// # Limits
 ///
 /// The check cannot see:
 ///
 /// - a [`sync`](Database::sync) that does nothing, because it cannot cut the power;
-/// - a [`commit`](Database::commit) or an [`import`](Database::import) that is not atomic, because it cannot crash inside a call. An example
-///   is a commit that stores the batch and the progress in two transactions;
+/// - a [`commit`](Database::commit) or an [`import`](Database::import) that is not atomic, because
+///   it cannot crash inside a call. An example is a commit that stores the batch and the progress
+///   in two transactions;
 /// - how you report and survive errors of the engine, such as a real full disk;
-/// - data that the fingerprint leaves out, or a dependence on the date, the time zone or the engine's version.
+/// - data that the fingerprint leaves out, or a dependence on the date, the time zone or the
+///   engine's version.
 ///
 /// Review those yourself, or kill real processes under load.
 ///

@@ -95,7 +95,8 @@ impl Difference {
             old = old.and_then(|shape| part(shape, &name));
             let [Some(a), Some(b)] = inner else {
                 return match pair {
-                    // For a variant, or an option, the whole value says more than the key that is missing.
+                    // For a variant, or an option, the whole value says more than the key that is
+                    // missing.
                     [Shape::Scalar(_), _] | [_, Shape::Scalar(_)] => Difference {
                         path,
                         values: pair.map(show),

@@ -1,7 +1,8 @@
 //! Records the commands that replicas apply.
 //!
-//! A member applies whole batches, and a database shows nothing before its commit. So a check cannot look at a member's state after every
-//! command. It records the commands instead, and [applies them again](super::sequence) one at a time.
+//! A member applies whole batches, and a database shows nothing before its commit. So a check
+//! cannot look at a member's state after every command. It records the commands instead, and
+//! [applies them again](super::sequence) one at a time.
 
 use core::cell::RefCell;
 use core::time::Duration;

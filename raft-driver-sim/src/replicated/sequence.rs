@@ -1,6 +1,8 @@
-//! Applies commands one at a time without a cluster, checks the invariants after each, and shortens a sequence that fails.
+//! Applies commands one at a time without a cluster, checks the invariants after each, and shortens
+//! a sequence that fails.
 //!
-//! A step keeps its [`At`] when others are removed, so the ids and deadlines that `apply` derives from it stay valid.
+//! A step keeps its [`At`] when others are removed, so the ids and deadlines that `apply` derives
+//! from it stay valid.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,10 +17,12 @@ use super::workload::{Clock, NEVER, next_command};
 use super::{Check, Coverage, NOT_DETERMINISTIC, attempt, refused, written};
 use crate::random::{Chance, Random, Stream};
 
-/// The commands in the sequences of one seed. Short ones suit a state that is soon used up, such as a hall with ten seats.
+/// The commands in the sequences of one seed. Short ones suit a state that is soon used up, such as
+/// a hall with ten seats.
 const LENGTHS: [usize; 5] = [30, 30, 30, 60, 350];
 const LOADS_SNAPSHOT: Chance = Chance::percent(5);
-/// The most steps that are spent on removing steps, and again on the search for another sequence that fails sooner.
+/// The most steps that are spent on removing steps, and again on the search for another sequence
+/// that fails sooner.
 const SHRINK_BUDGET: usize = 10_000;
 /// A list of this length is not worth that search.
 const SHORT: usize = 5;
@@ -27,7 +31,8 @@ const MAX_LISTED: usize = 30;
 const MAX_FINAL_ALARMS: u64 = 60;
 /// How late they fire, so that it does not matter how `apply` rounds or compares a deadline.
 const ALARM_DELAY: Duration = Duration::from_hours(1);
-/// An alarm is stuck after this many commands in a row without an effect. One is not enough, because the effect may depend on the seed.
+/// An alarm is stuck after this many commands in a row without an effect. One is not enough,
+/// because the effect may depend on the seed.
 const STUCK_AFTER: usize = 30;
 
 #[derive(Clone)]
@@ -168,8 +173,9 @@ impl<'a, S: Storage, P: Default> Pair<'a, S, P> {
         Ok(())
     }
 
-    /// Fails if an alarm stays due although its command changes nothing. The index and the time stand still while the same alarm is
-    /// repeated, so that storing them does not count as a change.
+    /// Fails if an alarm stays due although its command changes nothing. The index and the time
+    /// stand still while the same alarm is repeated, so that storing them does not count as a
+    /// change.
     fn fire_alarms(&mut self, mut at: At) -> Result<(), Finding> {
         let mut random = Random::new(at.seed, Stream::Script);
         let state = &mut self.states[0];
@@ -321,7 +327,8 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
         best
     }
 
-    /// If ids are consecutive, no command that has taken one can be removed. So this also looks for sequences that fail sooner.
+    /// If ids are consecutive, no command that has taken one can be removed. So this also looks for
+    /// sequences that fail sooner.
     fn shortest(&self, failed: Failed<S::Command>) -> Failed<S::Command> {
         let mut best = self.shrink(None, failed);
         let mut spent = 0;
@@ -338,7 +345,8 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
         best
     }
 
-    /// The message for steps that have failed, beginning with an image or else with the initial state.
+    /// The message for steps that have failed, beginning with an image or else with the initial
+    /// state.
     pub(super) fn explain(&self, image: Option<&[u8]>, failed: Failed<S::Command>) -> String {
         let (steps, Finding { mut text, .. }) = match image {
             Some(_) => self.shrink(image, failed),

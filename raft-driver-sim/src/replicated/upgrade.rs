@@ -1,6 +1,7 @@
 //! Tests the upgrade from one version of a user's state machine to the next. See [`check_upgrade`].
 //!
-//! Replicas suffice for that, because whether two binaries agree depends only on the entries and the snapshots that they exchange.
+//! Replicas suffice for that, because whether two binaries agree depends only on the entries and
+//! the snapshots that they exchange.
 
 mod binary;
 mod growth;
@@ -18,22 +19,29 @@ use serde::de::DeserializeOwned;
 use super::{Check, CheckFailure, Coverage};
 use crate::random::Random;
 
-/// Tests that a running cluster can go from `old` to `new`, and back as long as the new version is not active. It needs the code of both
-/// versions, so keep a copy of the old one in your tests. The guide "Upgrade your application" has more.
+/// Tests that a running cluster can go from `old` to `new`, and back as long as the new version is
+/// not active. It needs the code of both versions, so keep a copy of the old one in your tests. The
+/// guide "Upgrade your application" has more.
 ///
-/// This is a shorthand for [`Check::run_upgrade_from`], and prints the [`Coverage`]. Use [`Check`] if commands contain ids that the state
-/// machine hands out, to test a migration against your invariants, or to test [a fix](Check::stops_at) for a panic.
+/// This is a shorthand for [`Check::run_upgrade_from`], and prints the [`Coverage`]. Use [`Check`]
+/// if commands contain ids that the state machine hands out, to test a migration against your
+/// invariants, or to test [a fix](Check::stops_at) for a panic.
 ///
-/// For each seed, three replicas go through a partial rollout, a rollback, a full rollout and the activation. At each stage they get
-/// commands and [alarms](StateMachine::alarm) from the binaries that are running, take snapshots, restart, and load each other's snapshots.
-/// After each command, the state that one binary has computed is compared with the one that it loads from the other's snapshot. This finds
+/// For each seed, three replicas go through a partial rollout, a rollback, a full rollout and the
+/// activation. At each stage they get commands and [alarms](StateMachine::alarm) from the binaries
+/// that are running, take snapshots, restart, and load each other's snapshots. After each command,
+/// the state that one binary has computed is compared with the one that it loads from the other's
+/// snapshot. This finds
 ///
-/// - a new command without [`needs`](StateMachine::needs), or without a higher [`VERSION`](StateMachine::VERSION);
+/// - a new command without [`needs`](StateMachine::needs), or without a higher
+///   [`VERSION`](StateMachine::VERSION);
 /// - a new field of the state without a default, or with another one than in the initial state;
 /// - an integer of a command or of the state that was narrowed;
 /// - a field or variant of a command that was renamed or removed;
-/// - an `apply` whose effect or result has changed without branching on [`At::version`](raft_replica::At::version);
-/// - a branch for an earlier version that was removed, and an old command that now `needs` the new version;
+/// - an `apply` whose effect or result has changed without branching on
+///   [`At::version`](raft_replica::At::version);
+/// - a branch for an earlier version that was removed, and an old command that now `needs` the new
+///   version;
 /// - a new state that the old binary cannot load, or loses data from, before the activation.
 ///
 /// ```
@@ -52,7 +60,8 @@ use crate::random::Random;
 ///     const VERSION: u32 = VERSION;
 ///
 ///     fn apply(&mut self, amount: u64, _: &At) {
-///         // Version 2 limits the amount. It should ask `at.version`, because older members do not.
+///         // Version 2 limits the amount. It should ask `at.version`, because older members do
+///         // not.
 ///         self.sum += if VERSION >= 2 { amount.min(50) } else { amount };
 ///     }
 /// }
@@ -64,22 +73,26 @@ use crate::random::Random;
 ///
 /// # Limits
 ///
-/// - It sees only what the generators produce, so let them produce every variant, and values other than the default in every field. Read
-///   the [`Coverage`].
-/// - It finds a narrowed integer even if your values are small, except in a database or in a state with `Some(None)` or a similar value.
-///   For a widened one, generate the additional values.
-/// - Before the activation, a run has 100 commands, and every twentieth run has 1,250. Expiry and deletions keep collections much smaller
-///   than that, so another run in twenty has 400 commands that avoid both. To test a limit above about 100, give both versions a smaller
-///   one, or replay real data with `raft_driver_mio::History`.
-/// - The type of the results may change. Results that neither binary can decode from the other are not compared.
-/// - If you branch on version 2 and forget to raise `VERSION`, the upgrade is safe and passes, but the branch never runs. An invariant that
-///   states the new behaviour finds that.
-/// - Another initial value for an existing field passes too. It affects only new clusters, so change an existing one in a migration.
+/// - It sees only what the generators produce, so let them produce every variant, and values other
+///   than the default in every field. Read the [`Coverage`].
+/// - It finds a narrowed integer even if your values are small, except in a database or in a state
+///   with `Some(None)` or a similar value. For a widened one, generate the additional values.
+/// - Before the activation, a run has 100 commands, and every twentieth run has 1,250. Expiry and
+///   deletions keep collections much smaller than that, so another run in twenty has 400 commands
+///   that avoid both. To test a limit above about 100, give both versions a smaller one, or replay
+///   real data with `raft_driver_mio::History`.
+/// - The type of the results may change. Results that neither binary can decode from the other are
+///   not compared.
+/// - If you branch on version 2 and forget to raise `VERSION`, the upgrade is safe and passes, but
+///   the branch never runs. An invariant that states the new behaviour finds that.
+/// - Another initial value for an existing field passes too. It affects only new clusters, so
+///   change an existing one in a migration.
 /// - It injects no faults, so run [`check`](crate::check) on the new version too.
 ///
 /// # Errors
 ///
-/// The first [`CheckFailure`], which names the command or field, and the remedy. Its recording is empty.
+/// The first [`CheckFailure`], which names the command or field, and the remedy. Its recording is
+/// empty.
 pub fn check_upgrade<Old, New>(
     old: Old,
     old_command: impl Fn(&mut Random) -> Old::Command,
@@ -96,14 +109,17 @@ where
     new.seeds(seeds).run_upgrade_from(&old).map(Coverage::print)
 }
 
-/// Like [`check_upgrade`], for a [`Database`]. `P` is the place of one database, as in [`check_database`](crate::check_database), and both
-/// versions open the same places. Both must supply a [fingerprint](Database::fingerprint).
+/// Like [`check_upgrade`], for a [`Database`]. `P` is the place of one database, as in
+/// [`check_database`](crate::check_database), and both versions open the same places. Both must
+/// supply a [fingerprint](Database::fingerprint).
 ///
-/// This also finds an export that the other version cannot import, and a schema that it cannot open or use, before the activation.
+/// This also finds an export that the other version cannot import, and a schema that it cannot open
+/// or use, before the activation.
 ///
 /// # Errors
 ///
-/// The first [`CheckFailure`], which names the command or step, and the remedy. Its recording is empty.
+/// The first [`CheckFailure`], which names the command or step, and the remedy. Its recording is
+/// empty.
 pub fn check_database_upgrade<P: Default, Old: Database, New: Database>(
     open_old: impl Fn(&mut P) -> Old,
     old_command: impl Fn(&mut Random) -> Old::Command,

@@ -1,7 +1,8 @@
 //! Chooses the next command and its time, for the checks that run without a cluster.
 //!
-//! Bugs need different paces. A limit is reached only if many commands arrive before anything expires, and a lifetime only if days pass. So
-//! the pace changes now and then. Commands also arrive late, because a generator that sees the state would never confirm a hold twice.
+//! Bugs need different paces. A limit is reached only if many commands arrive before anything
+//! expires, and a lifetime only if days pass. So the pace changes now and then. Commands also
+//! arrive late, because a generator that sees the state would never confirm a hold twice.
 
 use core::time::Duration;
 
@@ -9,7 +10,8 @@ use raft_replica::StateMachine;
 
 use crate::random::{Chance, Random};
 
-/// The longest pause between two commands, for each pace. The first one never waits for the alarm either.
+/// The longest pause between two commands, for each pace. The first one never waits for the alarm
+/// either.
 const PACES_IN_SECONDS: [u64; 8] = [BUSY, BUSY, BUSY, 30, 300, 3_600, 2 * 86_400, 60 * 86_400];
 const BUSY: u64 = 1;
 const PACE_CHANGES: Chance = Chance::percent(3);
@@ -44,7 +46,8 @@ impl Clock {
     }
 }
 
-/// Advances the clock, and returns the command for that time. `delayed` has the commands that are still on their way.
+/// Advances the clock, and returns the command for that time. `delayed` has the commands that are
+/// still on their way.
 pub(super) fn next_command<S: StateMachine>(
     state: &S,
     generate: &dyn Fn(&mut Random, &S) -> S::Command,

@@ -1,4 +1,5 @@
-//! Builds a timeline from a recording, by turning its point events into spans for roles, timers, leases and writes.
+//! Builds a timeline from a recording, by turning its point events into spans for roles, timers,
+//! leases and writes.
 
 use std::collections::BTreeMap;
 

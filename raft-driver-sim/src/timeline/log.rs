@@ -58,8 +58,8 @@ pub struct Mark {
     pub text: String,
 }
 
-/// The last entry of `term` between `first` and `last`, or `None` if `first` has another term. This is a binary search, because a log may
-/// hold billions of entries.
+/// The last entry of `term` between `first` and `last`, or `None` if `first` has another term. This
+/// is a binary search, because a log may hold billions of entries.
 fn last_of_term(log: &Log, term: u64, first: u64, last: u64) -> Option<u64> {
     let is_of_term = |index| {
         log.term_at(LogIndex(index))
@@ -91,7 +91,8 @@ pub(super) struct LogTracker {
 }
 
 impl LogTracker {
-    /// Records the state of the log, and returns the entries that were truncated since the last call.
+    /// Records the state of the log, and returns the entries that were truncated since the last
+    /// call.
     pub(super) fn update(&mut self, t: u64, log: &Log, history: &mut LogHistory) -> Vec<Batch> {
         if !log.has_base() {
             return Vec::new();

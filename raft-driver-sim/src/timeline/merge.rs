@@ -1,4 +1,5 @@
-//! Merges the traces of real nodes into one recording. Their clocks differ, so times are adjusted to keep causes before effects.
+//! Merges the traces of real nodes into one recording. Their clocks differ, so times are adjusted
+//! to keep causes before effects.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -7,12 +8,14 @@ use raft_core::{Action, Event, Membership, Message, NodeId};
 use super::record::{Record, Recording, RecordingError, What};
 use crate::world::ObservedFault;
 
-/// Merges the traces of the nodes of one cluster. Each trace is placed at its Unix start time, and then shifted so that no message arrives
-/// before it was sent. Several traces of one node are treated as successive runs of its process.
+/// Merges the traces of the nodes of one cluster. Each trace is placed at its Unix start time, and
+/// then shifted so that no message arrives before it was sent. Several traces of one node are
+/// treated as successive runs of its process.
 ///
 /// # Errors
 ///
-/// Returns [`RecordingError`] if there is no trace, if one of several traces is not from a real node, or if there are too many voters.
+/// Returns [`RecordingError`] if there is no trace, if one of several traces is not from a real
+/// node, or if there are too many voters.
 pub fn merge(recordings: Vec<Recording>) -> Result<Recording, RecordingError> {
     let recordings = match <[Recording; 1]>::try_from(recordings) {
         Ok([single]) => return Ok(single),
@@ -71,11 +74,13 @@ pub fn merge(recordings: Vec<Recording>) -> Result<Recording, RecordingError> {
 /// Shifts the nodes' clocks until no message arrives before it was sent.
 fn correct_clocks(records: &mut [Record], voters: &[NodeId]) {
     let delays = shortest_delays(records);
-    // The correction of each clock, at most 0: the longest chain of messages that arrived too early.
+    // The correction of each clock, at most 0: the longest chain of messages that arrived too
+    // early.
     let mut corrections: HashMap<NodeId, i128> = voters.iter().map(|voter| (*voter, 0)).collect();
     for _ in voters {
         for ((from, to), delay) in &delays {
-            // Allow at least one nanosecond per message, so that its receipt sorts after its sending.
+            // Allow at least one nanosecond per message, so that its receipt sorts after its
+            // sending.
             let limit = corrections[to] + delay - 1;
             let sender = corrections.entry(*from).or_default();
             *sender = (*sender).min(limit);
@@ -91,7 +96,8 @@ fn correct_clocks(records: &mut [Record], voters: &[NodeId]) {
     records.sort_by_key(|record| record.t);
 }
 
-/// The shortest measured delay of each link. It is negative if the clocks differ by more than the delay.
+/// The shortest measured delay of each link. It is negative if the clocks differ by more than the
+/// delay.
 fn shortest_delays(records: &[Record]) -> HashMap<(NodeId, NodeId), i128> {
     let mut sent: HashMap<(NodeId, NodeId, Message), VecDeque<u64>> = HashMap::new();
     for record in records {
@@ -155,7 +161,8 @@ mod tests {
             from: NodeId(1),
             message: MESSAGE,
         });
-        // By its own clock, node 2 starts 50 ns later and receives the message 40 ns before it was sent.
+        // By its own clock, node 2 starts 50 ns later and receives the message 40 ns before it was
+        // sent.
         let merged = merge(vec![
             recording(1, 1_000, vec![(100, send)]),
             recording(2, 1_050, vec![(10, receive)]),

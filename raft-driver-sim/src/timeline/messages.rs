@@ -7,7 +7,8 @@ use raft_core::{Message, NodeId};
 
 use super::{Arrow, text};
 
-/// A sender, a receiver and a message. Messages carry no unique id, so they are matched by these three.
+/// A sender, a receiver and a message. Messages carry no unique id, so they are matched by these
+/// three.
 pub(super) type Envelope = (NodeId, NodeId, Message);
 
 #[derive(Default)]
@@ -51,7 +52,8 @@ impl Messages {
         self.list[index].ends = Some(arrives);
     }
 
-    /// Marks as lost the copy that arrives at `t`, or else the latest copy whose arrival time is unknown.
+    /// Marks as lost the copy that arrives at `t`, or else the latest copy whose arrival time is
+    /// unknown.
     pub(super) fn lost(&mut self, envelope: Envelope, t: u64) {
         let Some(queue) = self.in_flight.get_mut(&envelope) else {
             return;
@@ -68,7 +70,8 @@ impl Messages {
         }
     }
 
-    /// Records that the receiver handled a message in `moment`. Among identical copies, the one that arrived first is chosen.
+    /// Records that the receiver handled a message in `moment`. Among identical copies, the one
+    /// that arrived first is chosen.
     pub(super) fn taken(&mut self, envelope: Envelope, t: u64, moment: u32) {
         let arrived = |index: usize| self.list[index].ends.unwrap_or(self.list[index].sent);
         let first = self.in_flight.get_mut(&envelope).and_then(|queue| {

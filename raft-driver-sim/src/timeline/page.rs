@@ -20,7 +20,8 @@ impl Timeline {
     /// Renders the timeline as a self-contained, interactive HTML page.
     pub fn page(&self) -> String {
         let title = self.header.title.as_deref().unwrap_or("A run of Raft");
-        // Substitute in a single pass, so that text from the user is never searched for placeholders.
+        // Substitute in a single pass, so that text from the user is never searched for
+        // placeholders.
         let mut parts = PAGE.split("{{");
         let mut page = parts.next().unwrap_or_default().to_owned();
         for part in parts {

@@ -78,7 +78,8 @@ impl Timeline {
         drawing.svg + "</svg>\n"
     }
 
-    /// A row for each link that was cut in the window. Both directions share a row if they were cut together.
+    /// A row for each link that was cut in the window. Both directions share a row if they were cut
+    /// together.
     fn cut_rows(&self, window: &Range<u64>) -> Vec<(String, Vec<Span>)> {
         let mut rows: Vec<(String, Vec<Span>)> = Vec::new();
         let ends = |cut: &Cut| (cut.span, cut.sender, cut.receiver);
@@ -248,7 +249,8 @@ impl Drawing<'_> {
         }
     }
 
-    /// A wedge that ends when the election timer fires. It is cut off where the timer was set again.
+    /// A wedge that ends when the election timer fires. It is cut off where the timer was set
+    /// again.
     fn timer(&mut self, bar: &Bar, y: f64) {
         let Bar { span, due, .. } = *bar;
         let visible = self.shows(span.from, span.to) && span.from < span.to;
@@ -287,7 +289,8 @@ impl Drawing<'_> {
         };
         let x0 = self.x(arrow.sent);
         let mut x1 = self.x(ends);
-        // The trace of a real node does not record when its message was lost. Without the receiver's trace, the arrival is unknown too.
+        // The trace of a real node does not record when its message was lost. Without the
+        // receiver's trace, the arrival is unknown too.
         let traced = |lane: &Lane| lane.node == arrow.to && lane.traced;
         let traced = self.timeline.lanes.iter().any(traced);
         let unknown = traced && ends == arrow.sent && arrow.taken.is_none();

@@ -7,7 +7,8 @@ use super::machine::PendingRead;
 use super::{Observer, World, driver, step};
 use crate::checker::logs;
 
-/// Proposes commands to a node. A node that cannot handle events right now refuses as if it were not the leader.
+/// Proposes commands to a node. A node that cannot handle events right now refuses as if it were
+/// not the leader.
 pub(super) fn propose(
     world: &mut World<impl Observer>,
     node: NodeId,

@@ -63,7 +63,8 @@ impl Clock {
         LocalTime::from_nanos(self.shown.as_nanos().saturating_add(shown))
     }
 
-    /// The first moment at which the clock shows `deadline` or more. `None` if a stopped clock never does.
+    /// The first moment at which the clock shows `deadline` or more. `None` if a stopped clock
+    /// never does.
     #[inline]
     pub(crate) fn when_it_shows(&self, deadline: LocalTime) -> Option<Time> {
         let wait = u128::from(deadline.as_nanos().saturating_sub(self.shown.as_nanos()));

@@ -1,5 +1,6 @@
-//! The simulated disk that holds a node's term and vote. Synced writes always survive a crash, and an unsynced write may or may not. After
-//! only the process is killed, its successor may read an unsynced write from the page cache.
+//! The simulated disk that holds a node's term and vote. Synced writes always survive a crash, and
+//! an unsynced write may or may not. After only the process is killed, its successor may read an
+//! unsynced write from the page cache.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -32,7 +33,8 @@ impl Disk {
         }
     }
 
-    /// Starts a write. Returns the duration of its sync, which is zero if the write is durable already.
+    /// Starts a write. Returns the duration of its sync, which is zero if the write is durable
+    /// already.
     pub(crate) fn write(&mut self, hard_state: HardState) -> Duration {
         if self.options.sync_max.is_zero() {
             self.durable = hard_state;
@@ -67,15 +69,16 @@ impl Disk {
         self.is_syncing() && self.options.syncing == Syncing::Blocks
     }
 
-    /// Simulates killing the process. An unsynced write either stays in the page cache or was never issued.
+    /// Simulates killing the process. An unsynced write either stays in the page cache or was never
+    /// issued.
     pub(crate) fn kill(&mut self) {
         if self.random.chance(Chance::percent(50)) {
             self.unsynced = None;
         }
     }
 
-    /// Reads the state for a new process. It syncs first, because the last write of the previous process may be in the
-    /// page cache only.
+    /// Reads the state for a new process. It syncs first, because the last write of the previous
+    /// process may be in the page cache only.
     pub(crate) fn open(&mut self) -> HardState {
         self.synced();
         self.durable
@@ -87,7 +90,8 @@ impl Disk {
         }
     }
 
-    /// Simulates a power loss. An unsynced write is either lost or complete, because the file is replaced atomically.
+    /// Simulates a power loss. An unsynced write is either lost or complete, because the file is
+    /// replaced atomically.
     pub(crate) fn crash(&mut self) {
         if let Some(hard_state) = self.unsynced.take()
             && self.random.chance(Chance::percent(50))

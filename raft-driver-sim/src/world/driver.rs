@@ -1,4 +1,5 @@
-//! The driver of a simulated node: the event loop around [`raft_core::engine::Engine`]. It reports every action to the checker.
+//! The driver of a simulated node: the event loop around [`raft_core::engine::Engine`]. It reports
+//! every action to the checker.
 
 use raft_core::engine::Next;
 use raft_core::{Action, Event, Leadership, Message, NodeId, Timer, TimerAction};
@@ -11,8 +12,8 @@ use crate::checker::{history, leases, rounds};
 use crate::conformance::Conformance;
 use crate::time::{LocalTime, Time};
 
-/// Runs a node until it has nothing more to do at the current time. Pending actions are executed before new events are handled, and due
-/// timers before messages.
+/// Runs a node until it has nothing more to do at the current time. Pending actions are executed
+/// before new events are handled, and due timers before messages.
 pub(super) fn serve(world: &mut World<impl Observer>, index: usize) {
     loop {
         carry_out_pending(world, index);
@@ -24,7 +25,8 @@ pub(super) fn serve(world: &mut World<impl Observer>, index: usize) {
         let Some(process) = machine.process.as_mut() else {
             return;
         };
-        // A node with a stalled log handles no events until the write completes, so that another node can be elected.
+        // A node with a stalled log handles no events until the write completes, so that another
+        // node can be elected.
         if process.node.is_stalled(local) {
             return;
         }
@@ -248,8 +250,8 @@ pub(super) fn lose(world: &mut World<impl Observer>, from: usize, to: usize, mes
     world.observe(from, Observation::Lost { to, message });
 }
 
-/// Schedules a wake-up for the node's next deadline. An earlier wake-up is left in the queue, because a spurious wake-up is cheaper than
-/// removing one on every heartbeat.
+/// Schedules a wake-up for the node's next deadline. An earlier wake-up is left in the queue,
+/// because a spurious wake-up is cheaper than removing one on every heartbeat.
 pub(super) fn schedule_wake(world: &mut World<impl Observer>, index: usize) {
     let machine = &mut world.machines[index];
     let process = machine.process.as_ref();

@@ -1,4 +1,5 @@
-//! Handles the events of a world: process starts, and the entries of the event queue as they become due.
+//! Handles the events of a world: process starts, and the entries of the event queue as they become
+//! due.
 
 use raft_core::engine::Engine;
 use raft_core::state::RoleKind;
@@ -164,7 +165,8 @@ fn snapshot_to_send(world: &mut World<impl Observer>, index: usize) -> Option<Sn
     if machine.log.as_ref()?.snapshot.is_none() {
         replicate::compact(world, NodeId(index as u64), u64::MAX);
     }
-    // Keep the entries after the snapshot until the next round, in which the follower will need them.
+    // Keep the entries after the snapshot until the next round, in which the follower will need
+    // them.
     let until = world.now + 2 * world.machines[index].config.heartbeat_interval();
     let log = world.machines[index].log.as_mut()?;
     let snapshot = log.snapshot.clone()?;

@@ -1,4 +1,5 @@
-//! The log on a simulated disk. It uses the real storage code and file format, so a crash can tear a write at any byte.
+//! The log on a simulated disk. It uses the real storage code and file format, so a crash can tear
+//! a write at any byte.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -17,8 +18,8 @@ pub type Entry = raft_core::engine::Entry<u64>;
 /// The commands that accompany an `AppendEntries` message.
 pub(crate) type Batch = Vec<Option<u64>>;
 
-/// The size at which a new segment is started. It is small, so that many simulated logs have several segments and deletions affect whole
-/// files.
+/// The size at which a new segment is started. It is small, so that many simulated logs have
+/// several segments and deletions affect whole files.
 const SEGMENT_BYTES: u64 = 1 << 12;
 const CLUSTER: &str = "simulated";
 const MEMORY_NEVER_FAILS: &str = "a disk in memory works";
@@ -44,7 +45,8 @@ pub(crate) struct LogDisk {
     /// How long a sync takes. `None` if the log shares the disk of the term and vote.
     pub(crate) sync: Option<RangeInclusive<Duration>>,
     pub(crate) snapshot: Option<Snapshot>,
-    /// The last entry of a snapshot that was sent to another node, and the time until which the entries after it must not be compacted.
+    /// The last entry of a snapshot that was sent to another node, and the time until which the
+    /// entries after it must not be compacted.
     pub(crate) pinned: Option<(LogIndex, Time)>,
 }
 

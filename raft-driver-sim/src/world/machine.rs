@@ -1,4 +1,5 @@
-//! A simulated machine and its process. The machine holds what survives a restart, and the process holds what does not.
+//! A simulated machine and its process. The machine holds what survives a restart, and the process
+//! holds what does not.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -71,8 +72,8 @@ pub(crate) struct Process {
     pub(crate) inbox: VecDeque<(usize, Message, Option<Batch>)>,
     /// The duration that the election timer was last set to.
     pub(crate) election_set_to: Duration,
-    /// The sequence numbers of election timers that were set by heartbeats and votes. With [`Settings::postponing`] off, the driver ignores
-    /// their deadlines.
+    /// The sequence numbers of election timers that were set by heartbeats and votes. With
+    /// [`Settings::postponing`] off, the driver ignores their deadlines.
     postponed: Vec<u64>,
 }
 
@@ -120,7 +121,8 @@ impl Process {
         }
     }
 
-    /// Returns the next action. Depending on the settings, the deadline of a timer is changed to simulate a faulty driver.
+    /// Returns the next action. Depending on the settings, the deadline of a timer is changed to
+    /// simulate a faulty driver.
     pub(crate) fn next_action(
         &mut self,
         now: LocalTime,
@@ -174,7 +176,8 @@ impl Machine {
         id: NodeId,
         members: &Membership,
     ) -> Result<Machine, ConfigError> {
-        // Each clock starts at a different value, to expose code that compares the clocks of different nodes.
+        // Each clock starts at a different value, to expose code that compares the clocks of
+        // different nodes.
         let shown = LocalTime::from_nanos((index as u64 + 1) * 1_000_000_007);
         Ok(Machine {
             config: Config::new(id, settings.options_of(id))?,

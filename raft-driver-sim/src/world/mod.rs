@@ -1,5 +1,6 @@
-//! A discrete-event simulation of Raft cores, with their machines and network. Every random choice derives from the seed, and simultaneous
-//! events run in the order in which they were scheduled, so a run can be reproduced exactly.
+//! A discrete-event simulation of Raft cores, with their machines and network. Every random choice
+//! derives from the seed, and simultaneous events run in the order in which they were scheduled, so
+//! a run can be reproduced exactly.
 
 mod clients;
 mod clock;
@@ -43,7 +44,8 @@ pub use stats::Stats;
 pub use trace::Trace;
 pub(crate) use trace::write_message;
 
-/// A deterministic simulation of a cluster of Raft cores. The [crate documentation](crate) has an example.
+/// A deterministic simulation of a cluster of Raft cores. The [crate documentation](crate) has an
+/// example.
 ///
 /// Methods that take a [`NodeId`] panic if the world has no such node.
 #[derive(Debug)]
@@ -138,8 +140,8 @@ impl<O: Observer> World<O> {
         self.run_until(self.now + duration)
     }
 
-    /// Runs until `time` or until `condition` holds, and returns whether it does. The condition is checked before the
-    /// first event and after each.
+    /// Runs until `time` or until `condition` holds, and returns whether it does. The condition is
+    /// checked before the first event and after each.
     ///
     /// # Errors
     ///
@@ -194,12 +196,13 @@ impl<O: Observer> World<O> {
             .observe(self.now, NodeId(index as u64), observation);
     }
 
-    /// Proposes commands to a node, and returns the log position of the last one. The commands are committed once an entry with that index
-    /// and term is applied. Requires [`Settings::log`].
+    /// Proposes commands to a node, and returns the log position of the last one. The commands are
+    /// committed once an entry with that index and term is applied. Requires [`Settings::log`].
     ///
     /// # Errors
     ///
-    /// Returns the reason if the node refuses. A node that is down or suspended refuses as if it were not the leader.
+    /// Returns the reason if the node refuses. A node that is down or suspended refuses as if it
+    /// were not the leader.
     pub fn propose(
         &mut self,
         node: NodeId,
@@ -208,14 +211,16 @@ impl<O: Observer> World<O> {
         clients::propose(self, node, commands)
     }
 
-    /// Starts a linearizable read on a node, and returns whether the node accepted it. A newly elected leader may still reject it later.
-    /// The checker verifies that the read observes everything that was committed before it started.
+    /// Starts a linearizable read on a node, and returns whether the node accepted it. A newly
+    /// elected leader may still reject it later. The checker verifies that the read observes
+    /// everything that was committed before it started.
     pub fn read(&mut self, node: NodeId) -> bool {
         clients::read(self, node)
     }
 
-    /// Makes a node take a snapshot of everything that it has applied, and compact its log except for the last `keep` entries that the
-    /// snapshot covers. Entries that follow a snapshot just sent to another node are kept too.
+    /// Makes a node take a snapshot of everything that it has applied, and compact its log except
+    /// for the last `keep` entries that the snapshot covers. Entries that follow a snapshot just
+    /// sent to another node are kept too.
     pub fn compact(&mut self, node: NodeId, keep: u64) {
         replicate::compact(self, node, keep)
     }
@@ -330,7 +335,8 @@ impl<O: Observer> World<O> {
         self.network.is_cut(self.index(from), self.index(to))
     }
 
-    /// The remaining time of a node's election timer, and the duration that it was set to. `None` while it is not set.
+    /// The remaining time of a node's election timer, and the duration that it was set to. `None`
+    /// while it is not set.
     pub fn election_timer(&self, node: NodeId) -> Option<(Duration, Duration)> {
         let now = self.local_time(node);
         let process = self.process(node)?;
@@ -353,7 +359,8 @@ impl<O: Observer> World<O> {
         self.machines[self.index(node)].paused
     }
 
-    /// The term in which a node is leader, according to the actions that it has executed. Another node may already lead a higher term.
+    /// The term in which a node is leader, according to the actions that it has executed. Another
+    /// node may already lead a higher term.
     pub fn leading(&self, node: NodeId) -> Option<Term> {
         self.process(node).and_then(|process| process.leading)
     }

@@ -1,4 +1,5 @@
-//! The network. It delays, loses, duplicates and reorders messages, and each link can be cut in one direction.
+//! The network. It delays, loses, duplicates and reorders messages, and each link can be cut in one
+//! direction.
 
 use core::time::Duration;
 
@@ -70,7 +71,8 @@ impl Network {
         self.link(from, to).extra_delay = delay;
     }
 
-    /// Chooses the delay of data on an ordered stream. A lost packet is retransmitted, which adds one round trip.
+    /// Chooses the delay of data on an ordered stream. A lost packet is retransmitted, which adds
+    /// one round trip.
     pub(crate) fn stream_delay(&mut self, from: usize, to: usize) -> Duration {
         let conditions = self.link(from, to).conditions.unwrap_or(self.requests);
         let trips = if self.random.chance(conditions.loss) {
@@ -84,7 +86,8 @@ impl Network {
         (delay + self.link(from, to).extra_delay) * trips
     }
 
-    /// Chooses the delays of the copies of a message when it is sent. Cutting the link later does not affect messages in flight.
+    /// Chooses the delays of the copies of a message when it is sent. Cutting the link later does
+    /// not affect messages in flight.
     #[inline]
     pub(crate) fn copies(&mut self, from: usize, to: usize, message: &Message) -> Copies {
         self.copies_of(from, to, message.kind().is_request())
@@ -101,7 +104,8 @@ impl Network {
         self.draw(link, conditions)
     }
 
-    /// The same for a datagram of the real transport. A copy with more than the returned delay is a straggler.
+    /// The same for a datagram of the real transport. A copy with more than the returned delay is a
+    /// straggler.
     #[cfg(feature = "wire")]
     pub(crate) fn datagram_copies(&mut self, from: usize, to: usize) -> (Copies, Duration) {
         let link = *self.link(from, to);

@@ -19,8 +19,9 @@ pub(crate) struct Prepared {
 }
 
 impl<O: Observer> World<O> {
-    /// Kills the process, and sends the transfer that it [has prepared](raft_core::Raft::prepare_transfer)
-    /// if it leads. Unless `stopped`, that happens T - L later.
+    /// Kills the process, and sends the transfer that it [has
+    /// prepared](raft_core::Raft::prepare_transfer) if it leads. Unless `stopped`, that happens T -
+    /// L later.
     pub fn kill_with_transfer(&mut self, node: NodeId, to: Option<NodeId>, stopped: bool) {
         let index = self.index(node);
         let prepared = self.prepare(index, to, stopped);

@@ -249,7 +249,8 @@ fn start_snapshot_transfer(world: &mut World<impl Observer>, to: usize, from: us
     }
 }
 
-/// Whether a received snapshot is waiting to replace the log. No other snapshot may arrive until then, because it would overwrite this one.
+/// Whether a received snapshot is waiting to replace the log. No other snapshot may arrive until
+/// then, because it would overwrite this one.
 pub(super) fn installs_snapshot(world: &World<impl Observer>, index: usize) -> bool {
     let Machine { log, process, .. } = &world.machines[index];
     let state = process.as_ref().map(|process| process.node.raft().state());
@@ -257,7 +258,8 @@ pub(super) fn installs_snapshot(world: &World<impl Observer>, index: usize) -> b
     known != log.as_ref().map(|log| log.written().base())
 }
 
-/// The entries that accompany a message, which the leader reads from its log when sending. Fails if the log no longer has them.
+/// The entries that accompany a message, which the leader reads from its log when sending. Fails if
+/// the log no longer has them.
 pub(super) fn entries_of(
     world: &World<impl Observer>,
     index: usize,

@@ -8,8 +8,8 @@ use raft_core::{Action, Event, LogPosition, Message, NodeId};
 use super::{Observation, ObservedFault, Observer};
 use crate::time::Time;
 
-/// An [`Observer`] that writes one line for each event, action, lost message and fault. A line has the time in seconds, the node and the
-/// observation.
+/// An [`Observer`] that writes one line for each event, action, lost message and fault. A line has
+/// the time in seconds, the node and the observation.
 ///
 /// The same settings and seed produce exactly the same output on any machine.
 #[derive(Debug)]

@@ -1,4 +1,5 @@
-//! No option or JSON field of `raft-sim` may disappear unnoticed. To remove one from the lists, add its upgrade step to the changelog.
+//! No option or JSON field of `raft-sim` may disappear unnoticed. To remove one from the lists, add
+//! its upgrade step to the changelog.
 
 use crate::{json, raft_sim};
 

@@ -1,4 +1,5 @@
-//! Runs `raft-sim` from a POSIX shell, with paths that contain `~`, variables or spaces, and with files as Windows saves them.
+//! Runs `raft-sim` from a POSIX shell, with paths that contain `~`, variables or spaces, and with
+//! files as Windows saves them.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! A driver on one file, into which a test can plant a mistake. It writes in its loop, and syncs and encodes snapshots on other threads.
+//! A driver on one file, into which a test can plant a mistake. It writes in its loop, and syncs
+//! and encodes snapshots on other threads.
 
 use std::cell::Cell;
 use std::rc::Rc;

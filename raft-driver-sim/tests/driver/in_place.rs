@@ -1,4 +1,5 @@
-//! A driver whose state is a database beside its records. Each is one file, which every sync replaces.
+//! A driver whose state is a database beside its records. Each is one file, which every sync
+//! replaces.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -1,4 +1,5 @@
-//! `check_driver` passes a correct driver, and finds each mistake that a driver of a `Node` can still make.
+//! `check_driver` passes a correct driver, and finds each mistake that a driver of a `Node` can
+//! still make.
 
 mod faulty;
 mod files;

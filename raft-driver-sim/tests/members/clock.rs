@@ -1,4 +1,5 @@
-//! The cluster's time survives leader changes and restarts, never runs ahead, and costs few entries.
+//! The cluster's time survives leader changes and restarts, never runs ahead, and costs few
+//! entries.
 
 use std::time::Duration;
 
@@ -164,7 +165,8 @@ fn the_time_stops_without_a_leader() {
     assert!(clocked.lost_after(None) >= MINUTE);
 }
 
-/// The other two nodes forget a minute, and then commit a command. Continuing from the third one's time would end its timer early.
+/// The other two nodes forget a minute, and then commit a command. Continuing from the third one's
+/// time would end its timer early.
 #[test]
 fn a_time_from_before_the_last_command_is_ignored_although_it_is_later() {
     let mut clocked = Clocked::new(&Setup::default(), None);
@@ -192,8 +194,9 @@ fn until(cluster: &mut Cluster<'_, Timer>, holds: impl Fn(&Cluster<'_, Timer>) -
     assert!(cluster.run_until(MINUTE, |cluster| holds(cluster)).unwrap());
 }
 
-/// A leader that has forgotten a minute stores a request alone. The next one remembers it, and crashes before its first commit. If
-/// the first one returned and continued from that time, a lock in its request would expire at once.
+/// A leader that has forgotten a minute stores a request alone. The next one remembers it, and
+/// crashes before its first commit. If the first one returned and continued from that time, a lock
+/// in its request would expire at once.
 #[test]
 fn a_leader_without_a_commit_does_not_spread_its_time() {
     let leads = |cluster: &Cluster<'_, Timer>, node| cluster.view(node).unwrap().tenure.is_some();

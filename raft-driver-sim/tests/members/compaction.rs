@@ -90,7 +90,8 @@ fn the_waiting_requests_are_limited_and_end_with_the_member() {
     }
 }
 
-/// Its own snapshot does not fit beside its files. If it stored a small entry in its reserve, it would need no snapshot, and stay full.
+/// Its own snapshot does not fit beside its files. If it stored a small entry in its reserve, it
+/// would need no snapshot, and stay full.
 #[test]
 fn a_full_follower_takes_the_smaller_snapshot_of_the_leader_before_it_uses_its_reserve() {
     let mut setup = Setup::default();

@@ -136,7 +136,8 @@ fn a_database_that_does_not_save_gets_no_snapshot_and_no_backup() {
     assert!(snapshot(&hosts, A) > LogIndex(0));
 }
 
-/// The database of another cluster, which is further than the one of the test will get, in index and in term.
+/// The database of another cluster, which is further than the one of the test will get, in index
+/// and in term.
 fn foreign() -> Contents {
     let (mut hosts, files) = cluster(2);
     for _ in 0..4 {
@@ -321,7 +322,8 @@ fn a_snapshot_after_a_restart_has_no_command_beyond_its_position() {
     hosts.admin(A, Admin::Compact);
     hosts.run_for(WITHIN / 10).unwrap();
 
-    // Otherwise the receiver has applied entries that are not in its log, and takes itself for an old copy.
+    // Otherwise the receiver has applied entries that are not in its log, and takes itself for an
+    // old copy.
     hosts.set_job_time(C, Lane::Log, WITHIN / 100..=WITHIN / 100);
     hosts.settings_mut(C).start = Start::Restart;
     hosts.start(C);

@@ -87,7 +87,8 @@ pub(super) fn log_status(cluster: &Nodes, node: NodeId) -> LogStatus {
     stats(cluster, node).log.unwrap()
 }
 
-/// Lets a new cluster bootstrap, and returns the state file of a node between its bootstrap and its first term.
+/// Lets a new cluster bootstrap, and returns the state file of a node between its bootstrap and its
+/// first term.
 pub(super) fn state_file_before_first_term<S: Storage>(
     hosts: &mut Cluster<'_, S>,
     node: NodeId,
@@ -109,7 +110,8 @@ pub(super) fn state_file<S: Storage>(hosts: &Cluster<'_, S>, node: NodeId) -> Ve
     bytes
 }
 
-/// Four and five voters, each time with every follower of node 0. A rule that chooses among followers must not depend on their ids.
+/// Four and five voters, each time with every follower of node 0. A rule that chooses among
+/// followers must not depend on their ids.
 pub(super) fn each_follower() -> impl Iterator<Item = (usize, NodeId)> {
     (4..=5).flat_map(|voters| (1..voters).map(move |id| (voters, NodeId(id as u64))))
 }
@@ -146,7 +148,8 @@ pub(super) fn successor_of<S: Storage>(cluster: &mut Cluster<'_, S>, node: NodeI
     find(cluster).expect("a successor")
 }
 
-/// Makes a leader append this many small entries, even if it cannot commit them. Its own caller would stop after a few requests.
+/// Makes a leader append this many small entries, even if it cannot commit them. Its own caller
+/// would stop after a few requests.
 pub(super) fn append_entries(cluster: &mut Cluster<'_, Ledger>, leader: NodeId, count: u64) {
     for nonce in 0..count {
         let request = Session::<Ledger>::new(None, nonce).request().unwrap();

@@ -1,4 +1,5 @@
-//! A replay of a stopped member's files has the states that the members had, and says what it cannot reach.
+//! A replay of a stopped member's files has the states that the members had, and says what it
+//! cannot reach.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -144,7 +144,8 @@ fn a_write_that_fits_on_no_disk_ends_and_holds_up_no_other_in_ci() -> Result {
         assert_eq!(results[0], (first, Err(CommandError::Unknown(None))));
         assert!(results[1].0 == second && results[1].1.is_ok());
         assert_eq!(cluster.propose(node, &oversized), Err(Refusal::Full));
-        // Each member has tried it once. Further attempts cause no election, and no other client is refused.
+        // Each member has tried it once. Further attempts cause no election, and no other client is
+        // refused.
         let elections = cluster.leaders().len();
         assert!(elections <= 5, "{:?}", cluster.leaders());
         for _ in 0..20 {
@@ -349,7 +350,8 @@ fn a_deletion_uses_the_space_that_another_program_has_left() -> Result {
     Ok(())
 }
 
-/// A follower with a disk of this size returns, after so many writes of a state of 128 KiB. Also returns the leader and that follower.
+/// A follower with a disk of this size returns, after so many writes of a state of 128 KiB. Also
+/// returns the leader and that follower.
 fn after_absence(capacity: u64, missed: u64) -> Result<(Cluster<'static, Ledger>, NodeId, NodeId)> {
     let mut setup = Setup::default();
     setup.limits.log = 32 << 10;
@@ -606,7 +608,8 @@ fn a_follower_downloads_its_snapshot_as_soon_as_it_has_space_in_ci() -> Result {
     Ok(())
 }
 
-/// A follower's snapshot fills its disk. It has all entries. Returns the leader, that follower and the other.
+/// A follower's snapshot fills its disk. It has all entries. Returns the leader, that follower and
+/// the other.
 fn with_full_follower() -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
     let (mut cluster, leader) = with_small_disks(0)?;
     let [small, other] = [1, 2].map(|place| NodeId((leader.0 + place) % 3));
@@ -671,7 +674,8 @@ fn a_follower_behind_a_thin_link_uses_its_reserve_if_no_snapshot_comes_in_ci() -
     on_both_transports(delete_through_a_thin_link)
 }
 
-/// No member can write a snapshot, so the follower must store the entries that it has missed before it can open a session.
+/// No member can write a snapshot, so the follower must store the entries that it has missed before
+/// it can open a session.
 fn delete_through_a_thin_link(mut setup: Setup) -> Result {
     let timeout = 8 * SECOND;
     setup.options.election_timeout = timeout;
@@ -704,8 +708,8 @@ fn delete_through_a_thin_link(mut setup: Setup) -> Result {
     Ok(())
 }
 
-/// A follower whose disk holds `values` values lags by many entries, and the leader has died. Returns that leader, that follower and
-/// the third node.
+/// A follower whose disk holds `values` values lags by many entries, and the leader has died.
+/// Returns that leader, that follower and the third node.
 fn with_lagging_follower(values: u64) -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
     let mut setup = setup();
     setup.limits.log = SEGMENT;
@@ -830,7 +834,8 @@ fn a_former_leader_with_a_long_uncommitted_tail_deletes_its_state_and_catches_up
     Ok(())
 }
 
-/// Like a queue, the state loses a third of its size every few seconds. That is more often than a snapshot can be sent.
+/// Like a queue, the state loses a third of its size every few seconds. That is more often than a
+/// snapshot can be sent.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_state_that_keeps_shrinking_starves_no_follower_in_ci() -> Result {

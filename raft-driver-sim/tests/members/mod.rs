@@ -92,8 +92,9 @@ fn replay(script: &str) -> Totals {
 
 /// Runs the scripts in `scripts/`. Each has a comment that describes it.
 ///
-/// A step that cannot apply is skipped, so a change of timing could make a script pass without testing anything. Each therefore names a
-/// marker, an exemption or a fault that it must reach. If it no longer does, find another seed.
+/// A step that cannot apply is skipped, so a change of timing could make a script pass without
+/// testing anything. Each therefore names a marker, an exemption or a fault that it must reach. If
+/// it no longer does, find another seed.
 macro_rules! scripts {
     ($($(#[$attribute:meta])* $name:ident: $file:literal reaches $marker:ident,)*) => {$(
         #[test]

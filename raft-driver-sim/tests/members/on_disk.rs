@@ -1,4 +1,5 @@
-//! The rules for a `Database`, each with the failure that it prevents. The database here has initial rows, and is not on the simulated disk.
+//! The rules for a `Database`, each with the failure that it prevents. The database here has
+//! initial rows, and is not on the simulated disk.
 
 mod damage;
 mod exports;

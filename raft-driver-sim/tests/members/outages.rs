@@ -72,7 +72,8 @@ fn an_abandoned_command_does_not_run_later() {
     assert_eq!(read(&mut cluster, survivor), 2);
 }
 
-/// A follower restarts 80 commands behind. If only heartbeats released the next entries, it would need 40 seconds or more.
+/// A follower restarts 80 commands behind. If only heartbeats released the next entries, it would
+/// need 40 seconds or more.
 fn catches_up_between_heartbeats(mut setup: Setup, command_size: usize) {
     setup.options.heartbeat_interval = Duration::from_millis(2_500);
     setup.options.election_timeout = Duration::from_millis(7_500);

@@ -1,4 +1,5 @@
-//! The size of a member's packets has a limit. A transport that carries less is reported, and is not flooded with retries.
+//! The size of a member's packets has a limit. A transport that carries less is reported, and is
+//! not flooded with retries.
 
 use std::time::Duration;
 
@@ -29,7 +30,8 @@ fn await_success(cluster: &mut Nodes, node: NodeId, ticket: Ticket) {
     });
 }
 
-/// The status soon says that nothing commits, the retries are few, and the command runs once the transport carries it.
+/// The status soon says that nothing commits, the retries are few, and the command runs once the
+/// transport carries it.
 fn is_reported_and_paced(pick: fn(NodeId) -> NodeId) {
     let (mut cluster, node, ticket) = stuck(pick);
     cluster.run_for(12 * T).unwrap();

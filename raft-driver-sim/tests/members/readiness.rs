@@ -1,5 +1,5 @@
-//! Readiness under load: it depends on the age of a member's state, not on the number of entries in flight. And what a member
-//! reports about voters that it cannot count on.
+//! Readiness under load: it depends on the age of a member's state, not on the number of entries in
+//! flight. And what a member reports about voters that it cannot count on.
 
 use std::time::Duration;
 
@@ -192,7 +192,8 @@ fn slow_down(cluster: &mut Nodes, nodes: &[NodeId]) {
     }
 }
 
-/// Keeps 100 commands in flight on this node. Returns the members that were ready at each step of 100 ms.
+/// Keeps 100 commands in flight on this node. Returns the members that were ready at each step of
+/// 100 ms.
 fn import(cluster: &mut Nodes, node: NodeId, pending: &mut u32, steps: u32) -> Vec<Vec<NodeId>> {
     let step = |_| {
         for _ in std::mem::replace(pending, 100)..100 {

@@ -1,5 +1,6 @@
-//! The traffic to a removed member. The core answers each of its responses with all remaining entries, so a member that sent every part of
-//! every answer would multiply that traffic with each round trip.
+//! The traffic to a removed member. The core answers each of its responses with all remaining
+//! entries, so a member that sent every part of every answer would multiply that traffic with each
+//! round trip.
 
 use std::error::Error;
 use std::time::Duration;
@@ -14,7 +15,8 @@ const WITHIN: Duration = Duration::from_secs(10);
 const WRITES: u64 = 200;
 const VALUE: usize = 2_000;
 
-/// How many times the leader sends the missed entries to a member that is removed while it is away, or while it catches up.
+/// How many times the leader sends the missed entries to a member that is removed while it is away,
+/// or while it catches up.
 fn copies_sent(is_catching_up: bool) -> Result<f64, Box<dyn Error>> {
     let mut setup = Setup::default();
     setup.spares = 0;
@@ -46,7 +48,8 @@ fn copies_sent(is_catching_up: bool) -> Result<f64, Box<dyn Error>> {
     Ok((cluster.counts(leader).bytes - before) as f64 / (WRITES * VALUE as u64) as f64)
 }
 
-/// The chunks that are in flight at the removal are sent once more. Heartbeats add a little to both figures.
+/// The chunks that are in flight at the removal are sent once more. Heartbeats add a little to both
+/// figures.
 #[test]
 fn a_removed_member_that_lags_is_sent_its_entries_at_most_twice() -> Result<(), Box<dyn Error>> {
     let away = copies_sent(false)?;

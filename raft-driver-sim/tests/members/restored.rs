@@ -21,7 +21,8 @@ fn healing() -> Setup {
     setup
 }
 
-/// A stopped cluster with one write. A run is deterministic, so each call returns a copy of the same moment.
+/// A stopped cluster with one write. A run is deterministic, so each call returns a copy of the
+/// same moment.
 fn restored() -> Nodes {
     let mut cluster = bootstrap(&healing());
     cluster.run_for(10 * T).unwrap();

@@ -1,4 +1,5 @@
-//! Slow disks and state machines, with the default timeouts. The figures of the table of degraded conditions are checked here.
+//! Slow disks and state machines, with the default timeouts. The figures of the table of degraded
+//! conditions are checked here.
 
 use std::time::Duration;
 
@@ -125,7 +126,8 @@ fn slow_disks_elect_a_successor_in_one_or_two_terms_in_ci() {
     }
 }
 
-/// The former leader has the longest log, so it refuses its vote to the successor, and campaigns itself.
+/// The former leader has the longest log, so it refuses its vote to the successor, and campaigns
+/// itself.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_rival_does_not_disturb_a_candidate_that_waits_for_a_slow_vote_in_ci() {
@@ -336,7 +338,8 @@ fn hiccups_do_not_move_the_leadership_in_ci() {
     assert_eq!(lease_term(&cluster, first), Some(term));
 }
 
-/// Writes without a pause for this many periods. At the start of each, the disks of these nodes complete nothing for `stall`.
+/// Writes without a pause for this many periods. At the start of each, the disks of these nodes
+/// complete nothing for `stall`.
 fn stutter(cluster: &mut Nodes, nodes: &[NodeId], stall: Duration, period: Duration, periods: u32) {
     let client = others(nodes[0])[0];
     for _ in 0..periods {
@@ -358,7 +361,8 @@ fn stutter(cluster: &mut Nodes, nodes: &[NodeId], stall: Duration, period: Durat
 #[test]
 fn a_leader_whose_disk_stalls_for_most_of_each_second_is_replaced() {
     let mut cluster = settled(&Setup::default(), 1);
-    // The successor has the same fault later, once it has been healthy for long enough to give way at once.
+    // The successor has the same fault later, once it has been healthy for long enough to give way
+    // at once.
     for _ in 0..2 {
         let (slow, _) = leader(&mut cluster);
         let before = elections(&cluster);
@@ -534,7 +538,8 @@ fn a_leader_with_a_stuck_state_machine_gives_way_before_it_blocks_for_long_in_ci
     assert_ne!(cluster.leader(), Some(first));
 }
 
-/// Its backlog stays small, so the leader would otherwise remain, and only one of three voters would apply commands.
+/// Its backlog stays small, so the leader would otherwise remain, and only one of three voters
+/// would apply commands.
 #[test]
 fn a_stuck_leader_that_is_cut_off_from_a_voter_is_replaced() {
     let mut cluster = settled(&Setup::default(), 1);

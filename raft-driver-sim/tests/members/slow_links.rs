@@ -1,4 +1,5 @@
-//! Long round trips, with the default timeouts: a leader behind a slow link, and clusters whose links are all slow.
+//! Long round trips, with the default timeouts: a leader behind a slow link, and clusters whose
+//! links are all slow.
 
 use std::time::Duration;
 
@@ -319,7 +320,8 @@ fn followers_probe_rarely_and_only_peers_that_respond_in_ci() {
         cluster.run_for(MINUTE).unwrap();
         cluster.counts(NodeId(1)).requests - before
     };
-    // Each second, one request and one response for each running peer. On fast links, the followers do that half as often.
+    // Each second, one request and one response for each running peer. On fast links, the followers
+    // do that half as often.
     for (down, peers) in [(&[][..], 4), (&[NodeId(3), NodeId(4)], 2)] {
         let probes = requests_in_a_minute(150, down) - requests_in_a_minute(0, down);
         assert!(
@@ -329,7 +331,8 @@ fn followers_probe_rarely_and_only_peers_that_respond_in_ci() {
     }
 }
 
-/// Without a lease, a read waits for a round of heartbeats. A read that begins meanwhile must also see what is committed meanwhile.
+/// Without a lease, a read waits for a round of heartbeats. A read that begins meanwhile must also
+/// see what is committed meanwhile.
 #[test]
 fn a_read_on_a_follower_does_not_share_the_confirmation_of_an_earlier_one() {
     let mut setup = Setup::default();

@@ -1,4 +1,5 @@
-//! An orderly stop finishes the commands that the member has accepted, and no stop waits for a backlog.
+//! An orderly stop finishes the commands that the member has accepted, and no stop waits for a
+//! backlog.
 
 use std::assert_matches;
 use std::time::Duration;
@@ -31,7 +32,8 @@ fn follower(leader: NodeId) -> NodeId {
     others(leader)[0]
 }
 
-/// Runs until the node has exited. Returns the results of its commands, and the time that this took.
+/// Runs until the node has exited. Returns the results of its commands, and the time that this
+/// took.
 fn await_exit(cluster: &mut Nodes, node: NodeId) -> (Results, Duration) {
     let mut results = Vec::new();
     let began = cluster.now();

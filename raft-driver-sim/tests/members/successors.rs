@@ -1,4 +1,5 @@
-//! The choice of a successor among four and five voters. With three, a fault on one follower leaves no choice.
+//! The choice of a successor among four and five voters. With three, a fault on one follower leaves
+//! no choice.
 //!
 //! `comparisons.rs` and `on_disk/exports.rs` have the reasons that need another state machine.
 
@@ -14,7 +15,8 @@ const FIRST: NodeId = NodeId(0);
 const MILLISECOND: Duration = Duration::from_millis(1);
 const SEGMENT: u64 = 32_000;
 
-/// Lets each follower in turn be the best one. `arrange` gets that and the other followers, and gives `FIRST` a reason to leave.
+/// Lets each follower in turn be the best one. `arrange` gets that and the other followers, and
+/// gives `FIRST` a reason to leave.
 fn expect_the_best(arrange: impl Fn(&mut Nodes, NodeId, &[NodeId])) {
     for (voters, best) in each_follower() {
         let mut setup = Setup::default();
@@ -193,7 +195,8 @@ fn a_leader_with_a_full_disk_chooses_one_with_free_space_in_ci() {
 #[ignore = "slow: .ci/run runs it"]
 fn the_leadership_returns_to_the_most_preferred_voter_that_runs_in_ci() {
     expect_the_best(|cluster, best, rest| {
-        // A voter that has led only briefly would have to wait, so none of them leads during the restart.
+        // A voter that has led only briefly would have to wait, so none of them leads during the
+        // restart.
         let followers = [&rest[..1], &[best], &rest[1..]].concat();
         let pause = |cluster: &mut Nodes, is_paused| {
             for &node in &followers {

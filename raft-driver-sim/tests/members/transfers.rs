@@ -125,8 +125,8 @@ fn an_unfit_node_gets_no_lease_even_after_a_resume() {
         cluster.admin(node, Admin::SetPaused(true));
         cluster.admin(node, Admin::SetPaused(false));
     }
-    // The leader loses its quorum and steps down. The two unfit nodes are then a majority. One of them may stand in as the leader
-    // to keep the log available, but it must not take a lease.
+    // The leader loses its quorum and steps down. The two unfit nodes are then a majority. One of
+    // them may stand in as the leader to keep the log available, but it must not take a lease.
     cluster.set_paused(fit, true);
     cluster.partition(&[first]);
     cluster.run_for(4 * T).unwrap();
@@ -251,7 +251,8 @@ fn a_preferred_node_must_respond_steadily_again_after_a_gap() {
     });
 }
 
-/// Lets `node` lead for `time`, and then transfer to `to`, as after an exit of its program. Returns the seconds until it leads again.
+/// Lets `node` lead for `time`, and then transfer to `to`, as after an exit of its program. Returns
+/// the seconds until it leads again.
 fn absence_after(cluster: &mut Nodes, node: NodeId, time: Duration, to: NodeId) -> u64 {
     cluster.run_for(time).unwrap();
     assert_eq!(hand_over(cluster, node, Some(to)), Ok(to));

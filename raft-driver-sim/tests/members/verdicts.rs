@@ -40,7 +40,8 @@ fn transfer(cluster: &mut Nodes, from: NodeId, to: NodeId) {
     run_until(cluster, |cluster| cluster.leader() == Some(to));
 }
 
-/// The two other nodes name the problem of a follower before and after a leader change, and all are healthy once the fault has ended.
+/// The two other nodes name the problem of a follower before and after a leader change, and all are
+/// healthy once the fault has ended.
 #[track_caller]
 fn assert_not_counted(fault: impl Fn(&mut Nodes, NodeId), problem: &str) {
     let (mut cluster, leader, followers) = healthy(3);
@@ -148,7 +149,8 @@ fn the_inputs_of_the_alerts_keep_showing_a_hung_follower() {
     watch(&mut cluster, followers[1]);
 }
 
-/// Whatever the round trip between two followers is, they either elect a successor, or the verdict says that they cannot.
+/// Whatever the round trip between two followers is, they either elect a successor, or the verdict
+/// says that they cannot.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn followers_count_only_if_the_path_between_them_allows_an_election_in_ci() {

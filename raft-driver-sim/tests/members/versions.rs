@@ -100,8 +100,8 @@ fn a_version_becomes_active_when_the_last_limit_is_lifted_and_then_stays() {
     assert!(log.max_version.is_none() && log.version_held_by.is_empty());
 }
 
-/// `B` lifts the last limit, and then `C` sets one. The leader `A` has applied neither announcement, and `B` only the first, so it sees
-/// no limit.
+/// `B` lifts the last limit, and then `C` sets one. The leader `A` has applied neither
+/// announcement, and `B` only the first, so it sees no limit.
 fn with_an_unapplied_limit() -> Nodes {
     let mut cluster = limited_on(&VOTERS);
     restart(&mut cluster, A, None);

@@ -1,4 +1,5 @@
-//! Elections with lost, delayed and duplicated messages, with differing logs, and with leadership transfers.
+//! Elections with lost, delayed and duplicated messages, with differing logs, and with leadership
+//! transfers.
 
 use std::time::Duration;
 

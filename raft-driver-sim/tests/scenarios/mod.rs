@@ -1,7 +1,7 @@
 //! Tests of elections under known network and machine failures.
 //!
-//! T is 150 ms, a heartbeat comes every T/10, and messages take 1 to 10 ms. The fault begins at 2 s. Node 0 is the
-//! leader at that time.
+//! T is 150 ms, a heartbeat comes every T/10, and messages take 1 to 10 ms. The fault begins at 2
+//! s. Node 0 is the leader at that time.
 
 mod machines;
 mod messages;
@@ -104,7 +104,8 @@ impl Scene {
         self.world.highest_term().0 - self.term.0
     }
 
-    /// Runs for 40 s. Returns how many leaders were elected in the last 20 s, and whether some node held a valid lease throughout them.
+    /// Runs for 40 s. Returns how many leaders were elected in the last 20 s, and whether some node
+    /// held a valid lease throughout them.
     fn second_half(&mut self) -> (usize, bool) {
         self.run(20 * S);
         let half = self.world.now();

@@ -1,4 +1,5 @@
-//! Elections with flapping links and even partitions. The test in `table.rs` covers the other network failures.
+//! Elections with flapping links and even partitions. The test in `table.rs` covers the other
+//! network failures.
 
 use super::{MS, S, SEEDS, Scene};
 

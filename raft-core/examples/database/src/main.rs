@@ -1,7 +1,8 @@
-//! Fills a database, adds a second node and restarts it: `cargo run -p database-example NEW_DIRECTORY`.
+//! Fills a database, adds a second node and restarts it:
+//! `cargo run -p database-example NEW_DIRECTORY`.
 //!
-//! Both nodes run in this process, in simulated time, on real files. Read `service.rs` and `store.rs` first. The example `kv` has a real
-//! transport.
+//! Both nodes run in this process, in simulated time, on real files. Read `service.rs` and
+//! `store.rs` first. The example `kv` has a real transport.
 
 use std::fs::{self, File};
 use std::io::{BufReader, BufWriter};
@@ -90,7 +91,8 @@ impl Cluster {
             self.services[to].node.receive(sender, packet);
             return Ok(());
         }
-        // A real transport downloads the export on another thread, and drops further such packets meanwhile.
+        // A real transport downloads the export on another thread, and drops further such packets
+        // meanwhile.
         let path = self.directory.join(format!("{to}.download"));
         let export = self.services[from].store.export()?;
         export.write_to(BufWriter::new(File::create(&path)?))?;

@@ -1,4 +1,5 @@
-//! The loop around the node. It returns packets and replies to its caller, so any runtime can host it.
+//! The loop around the node. It returns packets and replies to its caller, so any runtime can host
+//! it.
 
 use std::time::Duration;
 
@@ -7,7 +8,8 @@ use raft_core::{Config, Failure, Limits, LogIndex, Next, Node, NodeId, Packet, R
 use crate::Result;
 use crate::store::{Import, Store};
 
-/// The state for `Record::bootstrap`. Like every state, it is only an index, and an empty database has index zero.
+/// The state for `Record::bootstrap`. Like every state, it is only an index, and an empty database
+/// has index zero.
 pub const INITIAL_STATE: [u8; 8] = 0_u64.to_le_bytes();
 
 /// A client, with the key if it reads.
@@ -15,7 +17,8 @@ pub type Ticket<C> = (C, Option<Vec<u8>>);
 
 /// What the runtime must do. `C` identifies a client.
 pub enum Output<C> {
-    /// Send a packet to this address. If it has a state, its receiver downloads [`Store::export`] before it handles the packet.
+    /// Send a packet to this address. If it has a state, its receiver downloads [`Store::export`]
+    /// before it handles the packet.
     Send(String, Packet),
     /// Reply to a client, with the value if it has read one.
     Reply(C, std::result::Result<Option<Vec<u8>>, Failure>),
@@ -137,7 +140,8 @@ impl<C> Service<C> {
             }
             Next::Report(_) => {}
             Next::Wait(time) => {
-                // This loop syncs at once, so a node that has not asked for the export by now does not need it.
+                // This loop syncs at once, so a node that has not asked for the export by now does
+                // not need it.
                 self.import = None;
                 self.node.trim_log(self.log_budget);
                 output = Some(Output::Wait(time));

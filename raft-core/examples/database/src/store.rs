@@ -1,4 +1,5 @@
-//! The database. All changes go into one open transaction, so the data is always as durable as the records.
+//! The database. All changes go into one open transaction, so the data is always as durable as the
+//! records.
 
 use std::io::{BufRead, Read, Write};
 
@@ -45,7 +46,8 @@ impl Store {
         Ok(self.transaction.insert(transaction))
     }
 
-    /// Makes all changes durable. This also syncs what an earlier process has left in the page cache.
+    /// Makes all changes durable. This also syncs what an earlier process has left in the page
+    /// cache.
     pub fn commit(&mut self) -> Result {
         let applied = self.applied.0;
         self.transaction()?

@@ -1,4 +1,5 @@
-//! Runs the example's program, and its loop and database in simulated clusters. The list of the checker is the value of one key.
+//! Runs the example's program, and its loop and database in simulated clusters. The list of the
+//! checker is the value of one key.
 
 use std::io::{self, Cursor};
 use std::ops::Range;
@@ -159,7 +160,8 @@ fn check(seeds: Range<u64>) {
     );
 }
 
-/// `SEEDS=17..18` selects other seeds. There are few by default, because redb is slow without optimization.
+/// `SEEDS=17..18` selects other seeds. There are few by default, because redb is slow without
+/// optimization.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn the_example_survives_many_seeds_in_ci() {

@@ -1,6 +1,7 @@
 //! The client protocol: one line for each request, and one for its reply.
 //!
-//! A reply is `ok`, `value VALUE`, `failed: REASON` if the request had no effect, or `unknown: REASON` if it may have had one.
+//! A reply is `ok`, `value VALUE`, `failed: REASON` if the request had no effect, or
+//! `unknown: REASON` if it may have had one.
 
 use kv_example::Result;
 use kv_example::service::Input;
@@ -16,7 +17,8 @@ use crate::arguments::{loopback, node_id};
 const REQUESTS: &str = "the requests are: get KEY, put KEY VALUE, append KEY VALUE, delete KEY, add ID ADDRESS, remove ID";
 const MAX_LINE_BYTES: u64 = 1 << 20;
 
-/// Reads a line. An incomplete one is an error, because it could be the beginning of a longer value.
+/// Reads a line. An incomplete one is an error, because it could be the beginning of a longer
+/// value.
 pub(crate) async fn read_line(stream: &mut BufReader<TcpStream>) -> Result<String> {
     let mut line = String::new();
     stream.take(MAX_LINE_BYTES).read_line(&mut line).await?;
@@ -36,7 +38,8 @@ fn parse(line: &str) -> Result<Request> {
     })
 }
 
-/// Serves a client that has sent its first line. An invalid line ends the connection, so that no web page can hide a request in a POST.
+/// Serves a client that has sent its first line. An invalid line ends the connection, so that no
+/// web page can hide a request in a POST.
 pub(crate) async fn serve(
     mut stream: BufReader<TcpStream>,
     mut line: String,

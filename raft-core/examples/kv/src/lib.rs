@@ -1,5 +1,5 @@
-//! The parts of the key/value node that need no runtime. `main.rs` runs them on tokio and real files, and `tests/all/checker.rs` runs the
-//! same code in a simulated cluster.
+//! The parts of the key/value node that need no runtime. `main.rs` runs them on tokio and real
+//! files, and `tests/all/checker.rs` runs the same code in a simulated cluster.
 
 pub mod service;
 pub mod storage;

@@ -8,8 +8,9 @@
 //! nc 127.0.0.1 7001    # put colour blue, get colour, add 4 127.0.0.1:7004
 //! ```
 //!
-//! To restart a node, omit `--bootstrap` and `--join`. Read `service.rs` and `storage.rs` first: they are all that concerns Raft. The nodes
-//! authenticate neither each other nor their clients, so they use only loopback addresses.
+//! To restart a node, omit `--bootstrap` and `--join`. Read `service.rs` and `storage.rs` first:
+//! they are all that concerns Raft. The nodes authenticate neither each other nor their clients, so
+//! they use only loopback addresses.
 
 mod arguments;
 mod clients;

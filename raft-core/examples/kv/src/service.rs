@@ -1,4 +1,5 @@
-//! The loop around the node. It returns packets, replies and slow work to its caller, so any runtime can host it.
+//! The loop around the node. It returns packets, replies and slow work to its caller, so any
+//! runtime can host it.
 
 use std::time::Duration;
 

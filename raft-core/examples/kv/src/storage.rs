@@ -1,7 +1,7 @@
 //! Stores the records in one file, each behind its length and checksums.
 //!
-//! Records wait in memory until the node asks for a sync, so the loop never touches the disk. The node runs one sync at a time, which keeps
-//! the writes in order.
+//! Records wait in memory until the node asks for a sync, so the loop never touches the disk. The
+//! node runs one sync at a time, which keeps the writes in order.
 
 use std::io::{self, ErrorKind};
 use std::mem::take;
@@ -35,7 +35,8 @@ pub struct Storage<D> {
 }
 
 impl<D: Directory> Storage<D> {
-    /// Returns the records to restore. A missing log never counts as a first start, because the node would forget its votes and entries.
+    /// Returns the records to restore. A missing log never counts as a first start, because the
+    /// node would forget its votes and entries.
     pub fn open(directory: D, first: Option<Record>) -> Result<(Self, Vec<Record>)> {
         let records = match (directory.read(LOG), first) {
             (Ok(bytes), None) => parse(&bytes)?,
@@ -102,7 +103,8 @@ fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     (checksum(body) == *sum).then_some((body, rest))
 }
 
-/// Returns the records before the first torn one. Damage to a synced record is an error, because dropping it could lose writes.
+/// Returns the records before the first torn one. Damage to a synced record is an error, because
+/// dropping it could lose writes.
 fn parse(mut bytes: &[u8]) -> Result<Vec<Record>> {
     let mut records = Vec::new();
     while let Some((body, rest)) = split(bytes) {

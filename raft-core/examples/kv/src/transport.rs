@@ -1,8 +1,8 @@
-//! Packets over TCP. A node opens a connection with the line `peer ID`, and then sends each packet behind its length. Any other first line
-//! comes from a client.
+//! Packets over TCP. A node opens a connection with the line `peer ID`, and then sends each packet
+//! behind its length. Any other first line comes from a client.
 //!
-//! Raft repeats what is lost, so a packet is dropped whenever its connection is down or behind. A real service must authenticate the id,
-//! for example with TLS.
+//! Raft repeats what is lost, so a packet is dropped whenever its connection is down or behind. A
+//! real service must authenticate the id, for example with TLS.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,13 +20,15 @@ use crate::{Inbox, clients};
 const QUEUED_PACKETS: usize = 256;
 /// Twice the default `Limits::packet_bytes`, which leaves space for the encoding.
 const MAX_PACKET_BYTES: u32 = 2 << 20;
-/// A connection is given up when it cannot be opened for this long, or when its data is not acknowledged for twice as long. TCP doubles its
-/// wait after each loss, so after a partition of a minute, an old connection could stay silent for another minute.
+/// A connection is given up when it cannot be opened for this long, or when its data is not
+/// acknowledged for twice as long. TCP doubles its wait after each loss, so after a partition of a
+/// minute, an old connection could stay silent for another minute.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// `accept` fails while the process is out of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-/// The send queues, by address and by `Packet::is_bulk`. Bulk packets have their own connection, so that they delay no heartbeat.
+/// The send queues, by address and by `Packet::is_bulk`. Bulk packets have their own connection, so
+/// that they delay no heartbeat.
 pub(crate) struct Peers {
     id: NodeId,
     queues: HashMap<(String, bool), mpsc::Sender<Packet>>,
@@ -50,7 +52,8 @@ impl Peers {
     }
 }
 
-/// Sends packets until the connection fails. That closes the queue, so the next packet opens a new connection.
+/// Sends packets until the connection fails. That closes the queue, so the next packet opens a new
+/// connection.
 async fn connect(id: NodeId, address: String, mut packets: mpsc::Receiver<Packet>) -> Result<()> {
     let connecting = TcpStream::connect(loopback(&address)?);
     let mut stream = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await??;

@@ -1,12 +1,15 @@
-//! Responds to stale frames, and finds peers that have moved before their names say so. See [`Detour`](crate::detour::Detour).
+//! Responds to stale frames, and finds peers that have moved before their names say so. See
+//! [`Detour`](crate::detour::Detour).
 //!
-//! Two peers that have both moved cannot reach each other at all, although each reaches a third node. A rollout would then take that node
-//! away, and with it the majority. So the third node sends *referrals*: it names the new address of each peer to the others. A referral
-//! may be a replay, so it only causes a trial.
+//! Two peers that have both moved cannot reach each other at all, although each reaches a third
+//! node. A rollout would then take that node away, and with it the majority. So the third node
+//! sends *referrals*: it names the new address of each peer to the others. A referral may be a
+//! replay, so it only causes a trial.
 //!
-//! The frames of a former cluster's host are stale too, because a new host has its node id. So a member reads the handshakes in stale
-//! frames, and responds to their source. That response is fresh for the old node only if it has sent its challenge there. A survivor that
-//! has moved, or a rehearsal, gets the same kind of response, which only lets both sides report a second cluster.
+//! The frames of a former cluster's host are stale too, because a new host has its node id. So a
+//! member reads the handshakes in stale frames, and responds to their source. That response is
+//! fresh for the old node only if it has sent its challenge there. A survivor that has moved, or a
+//! rehearsal, gets the same kind of response, which only lets both sides report a second cluster.
 
 use std::mem::take;
 use std::net::SocketAddr;
@@ -37,7 +40,8 @@ impl Datagrams {
         let is_heard = peer.is_heard_within(silence_timeout, now);
         let is_elsewhere = match carrier {
             Carrier::Udp => peer.is_elsewhere(source),
-            // The source of a connection says nothing. But a peer whose frames are fresh does not keep sending stale ones.
+            // The source of a connection says nothing. But a peer whose frames are fresh does not
+            // keep sending stale ones.
             Carrier::Tcp => is_heard,
         };
         let series = peer.continue_stale_series(is_elsewhere, silence_timeout, now);
@@ -55,14 +59,16 @@ impl Datagrams {
         if !peer.may_get_response(now) {
             return;
         }
-        // A peer behind NAT receives the response at its configured address, and is heard again before it gets a trial.
-        // Over TCP, a frame from elsewhere implies that the peer is heard, so there is never a trial.
+        // A peer behind NAT receives the response at its configured address, and is heard again
+        // before it gets a trial. Over TCP, a frame from elsewhere implies that the peer is heard,
+        // so there is never a trial.
         let needs_trial = peer.may_try(source, self.interval, now)
             && is_elsewhere
             && series >= self.interval
             && !is_heard;
-        // This response does not count as having delivered our challenge. If the stale frame came from a clone of the peer, the response
-        // echoes the clone's challenge, and the real peer rejects it.
+        // This response does not count as having delivered our challenge. If the stale frame came
+        // from a clone of the peer, the response echoes the clone's challenge, and the real peer
+        // rejects it.
         if let Some(address) = peer.response_address(source) {
             let response = self.transport.take_encoded(take(&mut self.spare));
             self.queue(address, response);
@@ -72,7 +78,8 @@ impl Datagrams {
         }
     }
 
-    /// Responds to the sender of the latest stale frame if it belongs to a former cluster, or to one that was recovered from ours.
+    /// Responds to the sender of the latest stale frame if it belongs to a former cluster, or to
+    /// one that was recovered from ours.
     pub(super) fn respond_to_other_cluster(
         &mut self,
         now: Duration,

@@ -52,7 +52,8 @@ fn a_bulk_transfer_runs_alongside_frames() {
     assert_eq!(between.iter().map(Packet::size).sum::<usize>(), 3_000_005);
 }
 
-/// A follower with a slow disk must not accumulate entries in memory, and must still respond to heartbeats.
+/// A follower with a slow disk must not accumulate entries in memory, and must still respond to
+/// heartbeats.
 #[test]
 fn backpressure_blocks_frames_but_not_datagrams() {
     let receiver = Settings {
@@ -145,7 +146,8 @@ fn a_peer_that_restarts_is_written_to_again() {
     pair.assert_carries(b"after");
 }
 
-/// The old connection has backed off its retransmissions, so entries could be delayed by as long as the silence lasted.
+/// The old connection has backed off its retransmissions, so entries could be delayed by as long as
+/// the silence lasted.
 #[test]
 fn a_peer_that_was_silent_gets_a_new_connection() {
     let mut pair = Pair::connected();
@@ -164,7 +166,8 @@ fn keys_change_while_frames_flow() {
     // The two nodes perform each step of the rotation at different times.
     let steps: [&[u8]; 6] = [&[1, 2], &[1, 2], &[2, 1], &[2, 1], &[2], &[2]];
     for (step, keys) in steps.into_iter().enumerate() {
-        // A removed key must not live on in a connection, but reloading an unchanged file must not close any.
+        // A removed key must not live on in a connection, but reloading an unchanged file must not
+        // close any.
         for reading in 0..2 {
             let node = if step % 2 == 0 {
                 &mut pair.a
@@ -189,8 +192,8 @@ fn a_peer_that_is_removed_loses_its_connection_and_can_come_back() {
     pair.assert_carries(b"back");
 }
 
-/// A new node may reuse the address of a dead one, and receive streams from nodes that it does not know. That must not be reported as a
-/// version mismatch.
+/// A new node may reuse the address of a dead one, and receive streams from nodes that it does not
+/// know. That must not be reported as a version mismatch.
 #[test]
 fn streams_from_an_unknown_peer_are_not_counted_as_a_version_mismatch() {
     let mut pair = Pair::connected();

@@ -17,7 +17,8 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// Replaces the set of peers. Returns those that are new or whose destination changed immediately, without a lookup.
+    /// Replaces the set of peers. Returns those that are new or whose destination changed
+    /// immediately, without a lookup.
     pub(crate) fn set(
         &mut self,
         peers: &[(NodeId, PeerAddress)],

@@ -1,13 +1,17 @@
-//! The congestion controller: CUBIC, with a second window that keeps this node's queue at the bottleneck short.
+//! The congestion controller: CUBIC, with a second window that keeps this node's queue at the
+//! bottleneck short.
 //!
-//! CUBIC alone fills whatever buffer a router has. Heartbeats wait in the same buffer, so the leader's own entries would cost it the lease.
-//! The second window follows the bytes that the path delivers in `base + target`, where `base` is the round trip without
-//! our queue. That limit is a time, so all connections that share an uplink together build a queue of about `target`.
+//! CUBIC alone fills whatever buffer a router has. Heartbeats wait in the same buffer, so the
+//! leader's own entries would cost it the lease. The second window follows the bytes that the path
+//! delivers in `base + target`, where `base` is the round trip without our queue. That limit is a
+//! time, so all connections that share an uplink together build a queue of about `target`.
 //!
-//! A longer route, or the queue of a competing TCP connection, looks like our own queue and would starve the connection. So while a queue
-//! stands, the connections of a node slow down at the same moments, and take the round trip that remains as the new `base`.
+//! A longer route, or the queue of a competing TCP connection, looks like our own queue and would
+//! starve the connection. So while a queue stands, the connections of a node slow down at the same
+//! moments, and take the round trip that remains as the new `base`.
 //!
-//! The smaller of the two windows applies, so the connection competes no harder than its CUBIC does.
+//! The smaller of the two windows applies, so the connection competes no harder than its CUBIC
+//! does.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -19,27 +23,30 @@ use quinn_proto::congestion::{Controller, ControllerFactory, CubicConfig};
 
 use super::config::{ACK_DELAY, Tuning};
 
-/// The bounds of the target for the queue, as fractions of the election timeout. The minimum keeps delayed acknowledgements from looking
-/// like a queue.
+/// The bounds of the target for the queue, as fractions of the election timeout. The minimum keeps
+/// delayed acknowledgements from looking like a queue.
 const SHORTEST_TARGETS_PER_TIMEOUT: u32 = 16;
 const LONGEST_TARGETS_PER_TIMEOUT: u32 = 8;
 const MIN_TARGET: Duration = ACK_DELAY.saturating_mul(3);
 /// While the window grows, the queue may reach this fraction of the election timeout.
 const PEAKS_PER_TIMEOUT: u32 = 5;
-/// A standing queue is drained once in this many election timeouts, for this fraction of one, by sending at this share of the rate.
+/// A standing queue is drained once in this many election timeouts, for this fraction of one, by
+/// sending at this share of the rate.
 const DRAIN_PERIOD_TIMEOUTS: u32 = 4;
 const DRAINS_PER_TIMEOUT: u32 = 2;
 const DRAIN_SHARE: f64 = 2.0 / 3.0;
-/// On a link that it can fill, a connection's window is at most this many times the bytes of its latest round trip.
+/// On a link that it can fill, a connection's window is at most this many times the bytes of its
+/// latest round trip.
 const MAX_UNUSED_FACTOR: u64 = 2;
 /// On other links, an unused window is halved once in this many election timeouts.
 const UNUSED_TIMEOUTS: u32 = 2;
-/// Windows in bytes. They do not grow with jumbo frames, which would make the smallest windows fill a thin uplink.
+/// Windows in bytes. They do not grow with jumbo frames, which would make the smallest windows fill
+/// a thin uplink.
 const INITIAL_WINDOW: u64 = 10 * PACKET;
 const MIN_WINDOW: u64 = 3 * PACKET;
 const PACKET: u64 = 1_452;
-/// After a pause, a few jumbo frames would wait for a delayed acknowledgement. So a connection may then send this many packets, if the link
-/// has shown that it carries them in this time.
+/// After a pause, a few jumbo frames would wait for a delayed acknowledgement. So a connection may
+/// then send this many packets, if the link has shown that it carries them in this time.
 const MAX_IDLE_PACKETS: u64 = 10;
 const IDLE_BURST: Duration = ACK_DELAY.saturating_mul(2);
 /// This is added in each round trip, which lets a new connection gain on an established one.
@@ -65,7 +72,8 @@ struct Congestion {
     delay: DelayWindow,
     /// All acknowledged bytes.
     acknowledged: u64,
-    /// For the acknowledgement that is being processed: when its newest packet was sent, and the bytes that it covers.
+    /// For the acknowledgement that is being processed: when its newest packet was sent, and the
+    /// bytes that it covers.
     batch: Option<(Instant, u64)>,
 }
 
@@ -120,8 +128,8 @@ impl DelayWindow {
         }
     }
 
-    /// The queue of a competing TCP connection keeps growing after `base` was measured. So the more `base` has grown, the more queue is
-    /// tolerated.
+    /// The queue of a competing TCP connection keeps growing after `base` was measured. So the more
+    /// `base` has grown, the more queue is tolerated.
     fn target(&self) -> Duration {
         let timeout = self.tuning.election_timeout;
         let target = timeout / SHORTEST_TARGETS_PER_TIMEOUT + (self.base - self.least_base);
@@ -132,8 +140,8 @@ impl DelayWindow {
         self.queue > self.target() / 2
     }
 
-    /// The time over which the rate is measured. Connections take turns in a queue, so in less than a round trip each would see the rate
-    /// of the whole uplink.
+    /// The time over which the rate is measured. Connections take turns in a queue, so in less than
+    /// a round trip each would see the rate of the whole uplink.
     fn span(&self) -> Duration {
         self.base + self.queue.max(self.target())
     }
@@ -161,7 +169,8 @@ impl DelayWindow {
         }
     }
 
-    /// `in_flight` includes the acknowledged `bytes`. `is_idle` is true if the connection had nothing more to send.
+    /// `in_flight` includes the acknowledged `bytes`. `is_idle` is true if the connection had
+    /// nothing more to send.
     fn acknowledged(
         &mut self,
         now: Instant,
@@ -193,7 +202,8 @@ impl DelayWindow {
         if wanted > self.limit {
             self.limit = wanted.min(self.limit + bytes);
         } else if self.queue > self.target() {
-            // Shrinking by `bytes` already stops the sender. A connection that sends little did not cause the queue.
+            // Shrinking by `bytes` already stops the sender. A connection that sends little did not
+            // cause the queue.
             let least = if is_idle { self.idle_limit } else { MIN_WINDOW };
             let stopped = self.limit.min(in_flight).saturating_sub(bytes);
             self.limit = self.limit.min(stopped.max(wanted).max(least));
@@ -203,8 +213,9 @@ impl DelayWindow {
         }
     }
 
-    /// Begins, continues or ends a measurement of `base`, and returns whether one is in progress. The periods count from the node's epoch,
-    /// so its connections drain their common queue together.
+    /// Begins, continues or ends a measurement of `base`, and returns whether one is in progress.
+    /// The periods count from the node's epoch, so its connections drain their common queue
+    /// together.
     fn drains(&mut self, now: Instant, sent: Instant, round_trip: Duration) -> bool {
         let timeout = self.tuning.election_timeout;
         let period = timeout * DRAIN_PERIOD_TIMEOUTS;
@@ -212,7 +223,8 @@ impl DelayWindow {
             let elapsed = (now - self.period).as_nanos() % period.as_nanos();
             self.period = now - Duration::from_nanos(elapsed as u64);
             let ends = self.period + timeout / DRAINS_PER_TIMEOUT;
-            // With a window of less than `ACK_DELAY`, the connection would wait for delayed acknowledgements.
+            // With a window of less than `ACK_DELAY`, the connection would wait for delayed
+            // acknowledgements.
             let window = self.bytes_in(self.base.max(ACK_DELAY).mul_f64(DRAIN_SHARE));
             self.drain = (self.has_queue() && now < ends).then_some(Drain {
                 ends,
@@ -233,7 +245,8 @@ impl DelayWindow {
         true
     }
 
-    /// A window may have grown while the other connections were idle. If all then sent at once, each would add a round trip to the queue.
+    /// A window may have grown while the other connections were idle. If all then sent at once,
+    /// each would add a round trip to the queue.
     fn shrink_if_unused(&mut self, now: Instant) {
         self.expire(now);
         if self.has_filled_link {
@@ -264,7 +277,8 @@ impl Controller for Congestion {
     }
 
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, idle: bool, rtt: &RttEstimator) {
-        // If CUBIC's window grew far beyond the one that applies, its response to a loss would change nothing.
+        // If CUBIC's window grew far beyond the one that applies, its response to a loss would
+        // change nothing.
         let is_unused =
             idle || self.cubic.window() as f64 > self.delay.limit as f64 * MAX_CUBIC_LEAD;
         self.cubic.on_ack(now, sent, bytes, is_unused, rtt);
@@ -281,8 +295,8 @@ impl Controller for Congestion {
     }
 
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, persists: bool, lost: u64) {
-        // The receiver drops packets that overtake the end of the handshake. After such an early loss, CUBIC would need minutes to fill a
-        // long path.
+        // The receiver drops packets that overtake the end of the handshake. After such an early
+        // loss, CUBIC would need minutes to fill a long path.
         let is_start = self.acknowledged < 2 * self.cubic.initial_window();
         if persists || !is_start {
             self.cubic.on_congestion_event(now, sent, persists, lost);

@@ -160,8 +160,8 @@ impl Reader {
                         header: bytes.freeze(),
                     }));
                 }
-                // The member bounds its backlog by the lengths of the chunks. Copy a short chunk, so that it does not keep a full-size
-                // buffer alive.
+                // The member bounds its backlog by the lengths of the chunks. Copy a short chunk,
+                // so that it does not keep a full-size buffer alive.
                 Part::Bulk if bytes.len() < MAX_BULK_CHUNK / 2 => {
                     let piece = Bytes::copy_from_slice(&bytes);
                     bytes.clear();
@@ -173,7 +173,8 @@ impl Reader {
         }
     }
 
-    /// Reads until the buffer has `wanted` bytes or no more are available. Returns the new value of `end`.
+    /// Reads until the buffer has `wanted` bytes or no more are available. Returns the new value of
+    /// `end`.
     fn read(&mut self, connection: &mut Connection, wanted: usize) -> Option<bool> {
         let mut stream = connection.recv_stream(self.stream);
         // The stream no longer exists once it has ended and has been read.

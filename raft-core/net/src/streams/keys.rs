@@ -1,6 +1,8 @@
-//! Derives the TLS identities and other stream keys from the cluster keys, so that a cluster needs one key file and no certificates.
+//! Derives the TLS identities and other stream keys from the cluster keys, so that a cluster needs
+//! one key file and no certificates.
 //!
-//! A node's identity in TLS 1.3 is an Ed25519 key, which HKDF-SHA256 derives from a cluster key and the node id.
+//! A node's identity in TLS 1.3 is an Ed25519 key, which HKDF-SHA256 derives from a cluster key and
+//! the node id.
 
 use std::fmt;
 use std::sync::Arc;
@@ -110,8 +112,8 @@ impl StreamKeys {
             .eq(other.secrets.iter().map(bytes))
     }
 
-    /// The key for stateless resets, and the key for generating connection ids. Both survive a restart, so a restarted node can tell its
-    /// peers immediately that their connections are gone.
+    /// The key for stateless resets, and the key for generating connection ids. Both survive a
+    /// restart, so a restarted node can tell its peers immediately that their connections are gone.
     pub(super) fn reset(&self) -> (hmac::Key, u64) {
         let derive = |purpose| {
             let secret = self.secrets.first();
@@ -138,7 +140,8 @@ impl StreamKeys {
         QuicClientConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
     }
 
-    /// A TLS server that accepts only `peer` as the client. It issues no session tickets, so there is no early data that could be replayed.
+    /// A TLS server that accepts only `peer` as the client. It issues no session tickets, so there
+    /// is no early data that could be replayed.
     pub(super) fn server(&self, peer: NodeId) -> Result<QuicServerConfig, Error> {
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&TLS13])?
@@ -186,7 +189,8 @@ impl fmt::Debug for StreamKeys {
     }
 }
 
-/// Offers only X25519. Other key exchange groups are slower, and an attacker would choose them to waste CPU time.
+/// Offers only X25519. Other key exchange groups are slower, and an attacker would choose them to
+/// waste CPU time.
 #[allow(
     deprecated,
     reason = "ring has no key exchange against quantum computers; another provider needs more than a C compiler"
@@ -205,7 +209,8 @@ fn public_key(key: &dyn SigningKey) -> Result<CertificateDer<'static>, Error> {
     Ok(CertificateDer::from(public.to_vec()))
 }
 
-/// A verifier that accepts exactly one peer, which must prove that it owns one of the keys derived for its node id.
+/// A verifier that accepts exactly one peer, which must prove that it owns one of the keys derived
+/// for its node id.
 #[derive(Debug)]
 struct PeerVerifier {
     keys: Vec<CertificateDer<'static>>,

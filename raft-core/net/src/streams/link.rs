@@ -13,40 +13,45 @@ use super::inbox::{Arrived, Inbox, Malformed};
 use super::outbox::Outbox;
 use crate::transport::{BootId, Challenge};
 
-/// A connection attempt is abandoned after this time, so that the next attempt can present a newer challenge. On distant links, it gets
-/// this many election timeouts, which outlast any round trip with which a leader stays in office.
+/// A connection attempt is abandoned after this time, so that the next attempt can present a newer
+/// challenge. On distant links, it gets this many election timeouts, which outlast any round trip
+/// with which a leader stays in office.
 const MIN_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDSHAKE_TIMEOUTS: u32 = 2;
 
-/// One process of a peer at one address. Its connections are closed when any of these fields changes.
+/// One process of a peer at one address. Its connections are closed when any of these fields
+/// changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Remote {
     pub(crate) id: NodeId,
     pub(crate) run: BootId,
     pub(crate) address: SocketAddr,
-    /// Incremented whenever the peer is heard after a silence. The old connection has backed off its retransmissions by then, and would be
-    /// slow to notice that the peer is back.
+    /// Incremented whenever the peer is heard after a silence. The old connection has backed off
+    /// its retransmissions by then, and would be slow to notice that the peer is back.
     pub(crate) contact: u32,
 }
 
-/// A connection and its buffers. Data flows in one direction, from the node that opened the connection.
+/// A connection and its buffers. Data flows in one direction, from the node that opened the
+/// connection.
 pub(super) struct Link {
     pub(super) remote: Remote,
     pub(super) handle: ConnectionHandle,
     pub(super) connection: Connection,
     pub(super) side: Side,
     pub(super) is_connected: bool,
-    /// Whether anything has happened since the connection last had nothing to send. This avoids polling idle connections, which is costly.
+    /// Whether anything has happened since the connection last had nothing to send. This avoids
+    /// polling idle connections, which is costly.
     pub(super) may_send: bool,
     /// The connection's next timeout, cached while `may_send` is false.
     timer: Option<Instant>,
     handshake_deadline: Instant,
     heard_at: Instant,
-    /// An outgoing connection is closed after this much silence. QUIC extends its idle timeout with the round trip, so after a queue
-    /// of many seconds it would keep waiting on a path that works again.
+    /// An outgoing connection is closed after this much silence. QUIC extends its idle timeout with
+    /// the round trip, so after a queue of many seconds it would keep waiting on a path that works
+    /// again.
     max_silence: Duration,
-    /// The shorter limit, until the receiver has confirmed the handshake. It may have abandoned its half, and then ignores the
-    /// retransmissions of the handshake without a reset.
+    /// The shorter limit, until the receiver has confirmed the handshake. It may have abandoned its
+    /// half, and then ignores the retransmissions of the handshake without a reset.
     unconfirmed_silence: Option<Duration>,
     /// For an outgoing connection, the challenge that its Initial packet presents.
     presented_challenge: Option<Challenge>,
@@ -195,7 +200,8 @@ impl Link {
         max_datagrams: usize,
         buffer: &mut Vec<u8>,
     ) -> Option<Transmit> {
-        // With segmentation offload, the kernel handles the batch as one datagram, which is limited to 64 KiB including headers.
+        // With segmentation offload, the kernel handles the batch as one datagram, which is limited
+        // to 64 KiB including headers.
         let fitting = usize::from(65_000 / self.connection.current_mtu());
         let transmit = self
             .connection
@@ -210,7 +216,8 @@ impl Link {
         })
     }
 
-    /// Whether this connection attempt has had no response and presents an outdated challenge. The peer would ignore every retransmission.
+    /// Whether this connection attempt has had no response and presents an outdated challenge. The
+    /// peer would ignore every retransmission.
     pub(super) fn is_outdated(&self, challenge: Challenge) -> bool {
         !self.is_connected
             && self

@@ -1,4 +1,5 @@
-//! Buffers the data for an outgoing connection: an ordered stream of frames, and at most one bulk transfer alongside it.
+//! Buffers the data for an outgoing connection: an ordered stream of frames, and at most one bulk
+//! transfer alongside it.
 
 use std::collections::VecDeque;
 
@@ -9,12 +10,14 @@ use quinn_proto::{Connection, Dir, StreamId, VarInt};
 pub(super) const FRAMES: u8 = 1;
 pub(super) const BULK: u8 = 2;
 
-/// How many bytes are queued per stream, in addition to the connection's own send window. With less, the connection would run out of data
-/// between two iterations of the event loop.
+/// How many bytes are queued per stream, in addition to the connection's own send window. With
+/// less, the connection would run out of data between two iterations of the event loop.
 const QUEUE_CAPACITY: usize = 1 << 20;
-/// The connection holds twice its congestion window, but at least this many bytes. More would only wait in front of later frames.
+/// The connection holds twice its congestion window, but at least this many bytes. More would only
+/// wait in front of later frames.
 const MIN_SEND_WINDOW: u64 = 1 << 20;
-/// Parts of a frame up to this length are copied into one buffer, because a separate chunk costs more than the copy.
+/// Parts of a frame up to this length are copied into one buffer, because a separate chunk costs
+/// more than the copy.
 const MAX_COPIED_PART: usize = 1 << 10;
 
 #[derive(Debug)]
@@ -39,7 +42,8 @@ impl Outbox {
         self.frames.write_frame(frame);
     }
 
-    /// Starts a bulk transfer. An unfinished one is aborted, and the receiver sees it as incomplete.
+    /// Starts a bulk transfer. An unfinished one is aborted, and the receiver sees it as
+    /// incomplete.
     pub(crate) fn begin_bulk(&mut self, connection: &mut Connection, header: Bytes) {
         if let Some(before) = self.bulk.take()
             && let Some(stream) = before.stream
@@ -138,7 +142,8 @@ impl StreamQueue {
             return;
         }
         if self.stream.is_none() {
-            // This fails while the previous stream is still open at the peer, which allows only two. The next call tries again.
+            // This fails while the previous stream is still open at the peer, which allows only
+            // two. The next call tries again.
             self.stream = connection.streams().open(Dir::Uni);
             let Some(stream) = self.stream else { return };
             let _ = connection.send_stream(stream).set_priority(self.priority);

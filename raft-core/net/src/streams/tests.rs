@@ -175,8 +175,9 @@ fn datagrams(node: &mut Streams, now: Instant) -> Vec<Vec<u8>> {
     all
 }
 
-/// A node without the key must neither reach the TLS handshake nor get a response. A handshake costs the server a hundred times more than a
-/// rejection, and the response could be directed at a third party.
+/// A node without the key must neither reach the TLS handshake nor get a response. A handshake
+/// costs the server a hundred times more than a rejection, and the response could be directed at a
+/// third party.
 #[test]
 fn a_node_without_the_key_gets_no_connection_and_no_response() {
     let mut world = World::new(node(CLIENT, &[2]), node(SERVER, &[1]));
@@ -216,7 +217,8 @@ fn a_token_is_bound_to_its_client_server_boot_id_and_challenge() {
     }
 }
 
-/// Otherwise, replaying an Initial packet would make the server perform one TLS handshake after another.
+/// Otherwise, replaying an Initial packet would make the server perform one TLS handshake after
+/// another.
 #[test]
 fn a_replayed_initial_packet_has_no_effect() {
     let mut world = World::connected();
@@ -235,7 +237,8 @@ fn a_replayed_initial_packet_has_no_effect() {
     assert!(world.client.outbox(SERVER).is_some());
 }
 
-/// An on-path attacker can copy a valid connection id and outrun its owner. TLS must then reject the attacker.
+/// An on-path attacker can copy a valid connection id and outrun its owner. TLS must then reject
+/// the attacker.
 #[test]
 fn tls_rejects_a_client_with_a_copied_connection_id() {
     let mut thief = node(CLIENT, &[2, 1]);
@@ -277,7 +280,8 @@ fn forged_packets_get_no_response() {
     assert!(datagrams(&mut world.server, world.now).is_empty());
 }
 
-/// Each step of a key rotation completes on all nodes before the next begins, so adjacent steps must be compatible.
+/// Each step of a key rotation completes on all nodes before the next begins, so adjacent steps
+/// must be compatible.
 #[test]
 fn nodes_in_neighbouring_steps_of_a_rotation_connect() {
     let steps: [&[u8]; 4] = [&[1], &[1, 2], &[2, 1], &[2]];
@@ -292,7 +296,8 @@ fn nodes_in_neighbouring_steps_of_a_rotation_connect() {
     }
 }
 
-/// The new process does not know the connection. Without a reset, the client would keep writing to it until the idle timeout.
+/// The new process does not know the connection. Without a reset, the client would keep writing to
+/// it until the idle timeout.
 #[test]
 fn a_restarted_server_resets_the_connection_at_once() {
     let mut world = World::connected();
@@ -353,7 +358,8 @@ fn a_long_queue_does_not_extend_the_wait_for_a_silent_peer() {
     assert!(!world.client.has_link_to(SERVER));
 }
 
-/// The server may have renewed its challenge since the attempt began, in which case only a new attempt is admitted.
+/// The server may have renewed its challenge since the attempt began, in which case only a new
+/// attempt is admitted.
 #[test]
 fn an_attempt_to_connect_to_a_silent_peer_ends_soon() {
     let mut world = World::new(node(CLIENT, &[1]), node(SERVER, &[1]));
@@ -365,7 +371,8 @@ fn an_attempt_to_connect_to_a_silent_peer_ends_soon() {
     assert!(!world.client.has_link_to(SERVER));
 }
 
-// Otherwise a new leader that has not heard from a follower for a while would send it no entries for two seconds.
+// Otherwise a new leader that has not heard from a follower for a while would send it no entries
+// for two seconds.
 #[test]
 fn an_attempt_with_an_old_challenge_ends_when_a_new_one_is_known() {
     let mut world = World::new(node(CLIENT, &[1]), node(SERVER, &[1]));

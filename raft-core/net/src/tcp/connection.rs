@@ -1,11 +1,14 @@
 //! One TCP connection: its greetings, its signs of life and its deadlines.
 //!
-//! Three greetings begin a connection. The opener sends a nonce, the acceptor echoes it and sends its own, and the opener echoes that. The
-//! nonces are separate from the challenges of frames, which must reach only a peer's configured address.
+//! Three greetings begin a connection. The opener sends a nonce, the acceptor echoes it and sends
+//! its own, and the opener echoes that. The nonces are separate from the challenges of frames,
+//! which must reach only a peer's configured address.
 //!
-//! A sign of life is an empty record. The acceptor sends one only in response to bytes, so it shows that both directions work.
+//! A sign of life is an empty record. The acceptor sends one only in response to bytes, so it shows
+//! that both directions work.
 //!
-//! Any other record before the third greeting closes the connection, and is counted like a dropped datagram.
+//! Any other record before the third greeting closes the connection, and is counted like a dropped
+//! datagram.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,14 +19,17 @@ use super::records::{MAX_RECORD, Queue, Reader};
 use crate::io::{Connection, Sink};
 use crate::transport::{Challenge, DropReason, MAX_DATAGRAM, Transport};
 
-/// After how many election timeouts without a byte each end closes. The opener sends a sign of life in each.
+/// After how many election timeouts without a byte each end closes. The opener sends a sign of life
+/// in each.
 const OPENER_TIMEOUTS: u32 = 3;
 const ACCEPTOR_TIMEOUTS: u32 = 4;
-/// The greetings must end within this many election timeouts, or within the minimum, which lets the kernel repeat a lost SYN.
+/// The greetings must end within this many election timeouts, or within the minimum, which lets the
+/// kernel repeat a lost SYN.
 const GREETING_TIMEOUTS: u32 = 4;
 const MIN_GREETING_TIME: Duration = Duration::from_secs(2);
 
-/// A node opens one connection of each kind to a peer, so that heartbeats never wait behind entries.
+/// A node opens one connection of each kind to a peer, so that heartbeats never wait behind
+/// entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
     Frames,
@@ -60,7 +66,8 @@ pub(super) struct End {
     pub(super) phase: Phase,
     /// Whether the socket has taken a byte, which shows that the connection is established.
     pub(super) has_written: bool,
-    /// Whether a successor is being opened. This one is used until that is fresh, and then expires, because it sends no signs of life.
+    /// Whether a successor is being opened. This one is used until that is fresh, and then expires,
+    /// because it sends no signs of life.
     pub(super) is_retired: bool,
     pub(super) began: Duration,
     pub(super) heard: Duration,

@@ -1,11 +1,13 @@
 //! Carries the endpoint's datagrams over TCP.
 //!
-//! The layers above still send datagrams to addresses. A datagram takes a [connection](connection) if this node has opened one to that
-//! address and the expected peer has greeted it there, and UDP otherwise. Connections are opened only to configured addresses, and only
-//! while datagrams go there, so the rules about who may be contacted apply unchanged.
+//! The layers above still send datagrams to addresses. A datagram takes a [connection](connection)
+//! if this node has opened one to that address and the expected peer has greeted it there, and UDP
+//! otherwise. Connections are opened only to configured addresses, and only while datagrams go
+//! there, so the rules about who may be contacted apply unchanged.
 //!
-//! Challenges therefore never travel on an accepted connection, whose other end could be any host. It carries back only its greeting, signs
-//! of life, and the response to a former cluster. Source addresses play no part, so there are no detours over TCP.
+//! Challenges therefore never travel on an accepted connection, whose other end could be any host.
+//! It carries back only its greeting, signs of life, and the response to a former cluster. Source
+//! addresses play no part, so there are no detours over TCP.
 
 mod connection;
 mod records;
@@ -24,19 +26,22 @@ use crate::transport::{Challenge, DropReason, Transport};
 use connection::{End, Lane, Phase};
 use route::{MAX_MISSED, Route};
 
-/// The limit on accepted connections that are not fresh, or not from a peer. A new one displaces the oldest that has not greeted, or else
-/// the oldest.
+/// The limit on accepted connections that are not fresh, or not from a peer. A new one displaces
+/// the oldest that has not greeted, or else the oldest.
 const MAX_STRANGERS: usize = 64;
-/// The limit on the other accepted connections of each node id. A peer needs two, and the rest is for its former ones and for clones.
+/// The limit on the other accepted connections of each node id. A peer needs two, and the rest is
+/// for its former ones and for clones.
 const MAX_PER_PEER: usize = 8;
-/// For how many election timeouts an address keeps its connections after a datagram. Even an idle peer gets one within three.
+/// For how many election timeouts an address keeps its connections after a datagram. Even an idle
+/// peer gets one within three.
 const WANTED_TIMEOUTS: u32 = 5;
 /// Stale frames for this many election timeouts are more than a restart of their sender causes.
 const STALE_TIMEOUTS: u32 = 2;
 /// While they continue, a connection is replaced at this age in election timeouts.
 const RETIREMENT_TIMEOUTS: u32 = 8;
-/// A segment of this size fits into the MTU of 1,280 bytes that the transport requires. Some paths drop larger packets without an ICMP
-/// message, which stalls TCP for good. So frames always use this size, and streams do once their connection alone has stalled.
+/// A segment of this size fits into the MTU of 1,280 bytes that the transport requires. Some paths
+/// drop larger packets without an ICMP message, which stalls TCP for good. So frames always use
+/// this size, and streams do once their connection alone has stalled.
 const SMALL_SEGMENT: u16 = 1_220;
 
 #[derive(Debug)]
@@ -154,8 +159,8 @@ impl Tcp {
         }
     }
 
-    /// Takes one record off `bytes`, and returns it if it is a datagram. It takes all bytes if they hold no record, or if the connection is
-    /// closed.
+    /// Takes one record off `bytes`, and returns it if it is a datagram. It takes all bytes if they
+    /// hold no record, or if the connection is closed.
     pub(crate) fn receive<'a, 'b: 'a>(
         &mut self,
         now: Duration,
@@ -207,7 +212,8 @@ impl Tcp {
         datagrams: &mut Datagrams,
     ) {
         match (phase, lane) {
-            // The peer is back, so waiting for the next attempt or the kernel's next SYN would only lose time.
+            // The peer is back, so waiting for the next attempt or the kernel's next SYN would only
+            // lose time.
             (Phase::Greeting(peer, _), None) => {
                 if let Some(route) = self.routes.iter_mut().find(|route| route.peer == peer)
                     && route.restarts.allows(1, self.timeout, self.now)
@@ -251,7 +257,8 @@ impl Tcp {
         }
     }
 
-    /// Sends a datagram on this very connection, such as the news of a recovery where a former cluster has spoken.
+    /// Sends a datagram on this very connection, such as the news of a recovery where a former
+    /// cluster has spoken.
     pub(crate) fn send_on(&mut self, id: Connection, datagram: &[u8], drops: &mut Drops) {
         let now = self.now;
         if !self.end_mut(id).is_some_and(|end| end.push(now, datagram)) {
@@ -290,7 +297,8 @@ impl Tcp {
         self.routes.iter().find(is_its)
     }
 
-    /// A sink that takes the datagrams for which a connection exists, and passes the others to `udp`.
+    /// A sink that takes the datagrams for which a connection exists, and passes the others to
+    /// `udp`.
     pub(crate) fn router<'a>(
         &'a mut self,
         datagrams: &Datagrams,
@@ -300,8 +308,9 @@ impl Tcp {
         Router { tcp: self, udp }
     }
 
-    /// A proxy that is pointed at another host keeps its established connections. That host then never gets our challenge, so its frames stay
-    /// stale, and only a new connection reaches it. It may also be a clone, so the present connections must work until then.
+    /// A proxy that is pointed at another host keeps its established connections. That host then
+    /// never gets our challenge, so its frames stay stale, and only a new connection reaches it. It
+    /// may also be a clone, so the present connections must work until then.
     fn retire_doubtful_connections(&mut self, datagrams: &Datagrams) {
         for peer in datagrams.peers.iter() {
             let Some(stale) = peer.latest_stale_after(self.timeout * STALE_TIMEOUTS) else {

@@ -1,4 +1,5 @@
-//! Puts datagrams into a byte stream, and takes them out again. A *record* is a 2-byte little-endian length and that many bytes.
+//! Puts datagrams into a byte stream, and takes them out again. A *record* is a 2-byte
+//! little-endian length and that many bytes.
 
 use std::mem::swap;
 use std::time::Duration;
@@ -29,8 +30,8 @@ fn length(bytes: &[u8], max: usize) -> Result<usize, TooLong> {
 }
 
 impl Reader {
-    /// Takes the next record off `bytes`. If it is incomplete, this keeps its start and returns `None`. A record that arrived in parts is
-    /// returned in `spare`; others are not copied.
+    /// Takes the next record off `bytes`. If it is incomplete, this keeps its start and returns
+    /// `None`. A record that arrived in parts is returned in `spare`; others are not copied.
     pub(super) fn next<'a, 'b: 'a>(
         &mut self,
         bytes: &mut &'b [u8],
@@ -54,7 +55,8 @@ impl Reader {
     }
 }
 
-/// The records that a socket has not accepted yet. Like a router, the queue drops what does not fit, and Raft or QUIC sends it again.
+/// The records that a socket has not accepted yet. Like a router, the queue drops what does not
+/// fit, and Raft or QUIC sends it again.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     /// Records that can no longer be dropped, because the socket may have a part of one.

@@ -1,7 +1,8 @@
 //! When a connection to a peer is opened again.
 //!
-//! A proxy that restarts is back within moments, and a round of heartbeats must be acknowledged before the lease ends. So after the loss of
-//! a working connection, attempts follow each other quickly at first, and the new connection repeats the frames that have missed it.
+//! A proxy that restarts is back within moments, and a round of heartbeats must be acknowledged
+//! before the lease ends. So after the loss of a working connection, attempts follow each other
+//! quickly at first, and the new connection repeats the frames that have missed it.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -28,7 +29,8 @@ pub(super) struct Route {
     pub(super) attempts: [Attempts; 2],
     /// Limits how often a greeting, which may be a replay, restarts the attempts.
     pub(super) restarts: RateLimit,
-    /// Whether the streams have stalled while frames passed. The path may drop large packets without a word, which TCP does not survive.
+    /// Whether the streams have stalled while frames passed. The path may drop large packets
+    /// without a word, which TCP does not survive.
     pub(super) needs_small_segments: bool,
     /// The latest frames since their connection was lost, each with its time.
     pub(super) missed: VecDeque<(Duration, Vec<u8>)>,

@@ -28,8 +28,8 @@ use crate::address::PeerAddress;
 /// The maximum length of a datagram, in bytes. Every IPv6 path carries it without fragmentation.
 pub const MAX_DATAGRAM: usize = 1200;
 
-/// Precedes the frame of a call. This prefix and the next two look like an unknown version of QUIC, which a receiver drops without a
-/// warning.
+/// Precedes the frame of a call. This prefix and the next two look like an unknown version of QUIC,
+/// which a receiver drops without a warning.
 pub(super) const CALL_PREFIX: &[u8] = b"\xc0call";
 /// The first two bytes of a call's payload: its kind and its version.
 const CALL: [u8; 2] = [0x82, 1];

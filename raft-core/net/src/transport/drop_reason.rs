@@ -4,8 +4,8 @@ use std::fmt;
 
 /// Why a datagram was dropped.
 ///
-/// The reasons up to and including [`Unauthentic`](DropReason::Unauthentic) are detected before the datagram is authenticated, so anyone
-/// who can reach the socket can trigger them.
+/// The reasons up to and including [`Unauthentic`](DropReason::Unauthentic) are detected before the
+/// datagram is authenticated, so anyone who can reach the socket can trigger them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum DropReason {
@@ -19,22 +19,25 @@ pub enum DropReason {
     Sealed,
     /// The sender belongs to another cluster.
     OtherCluster,
-    /// The datagram is addressed to another node id. Either this node's id or its address at the sender is wrong.
+    /// The datagram is addressed to another node id. Either this node's id or its address at the
+    /// sender is wrong.
     OtherNode,
     /// The sender is not one of this node's peers.
     UnknownPeer,
     /// This node has no key with the id that the datagram names.
     UnknownKey,
-    /// The datagram is forged or corrupt, or was encrypted with a different key that has the same id.
+    /// The datagram is forged or corrupt, or was encrypted with a different key that has the same
+    /// id.
     Unauthentic,
-    /// The sender's cluster was bootstrapped with different initial voters, so each of the two could elect its own leader.
+    /// The sender's cluster was bootstrapped with different initial voters, so each of the two
+    /// could elect its own leader.
     OtherVoters,
     /// The sender has different timing settings, which would make leases unsafe.
     OtherTiming,
     /// Two running nodes use the sender's id, for example a virtual machine and its copy.
     ClonedId,
-    /// The message's term is at least [`MAX_TERM`](raft_replica::files::MAX_TERM), which no cluster can reach, so the sender's state is
-    /// corrupt.
+    /// The message's term is at least [`MAX_TERM`](raft_replica::files::MAX_TERM), which no cluster
+    /// can reach, so the sender's state is corrupt.
     ImplausibleTerm,
 }
 

@@ -1,7 +1,8 @@
 //! Encodes, encrypts and authenticates frames.
 //!
-//! A frame consists of a cleartext header, a nonce, the encrypted body and payload, and an XChaCha20-Poly1305 tag. Without a key, the nonce
-//! is omitted and a CRC-32 replaces the tag. Nothing after the header is parsed until the tag or checksum has been verified.
+//! A frame consists of a cleartext header, a nonce, the encrypted body and payload, and an
+//! XChaCha20-Poly1305 tag. Without a key, the nonce is omitted and a CRC-32 replaces the tag.
+//! Nothing after the header is parsed until the tag or checksum has been verified.
 //! `tests/frame/format.rs` has the layout, and pins its bytes.
 
 use std::fmt;
@@ -20,7 +21,8 @@ use super::digest::TimingDigest;
 use super::drop_reason::DropReason;
 use crate::keys::Keyring;
 
-/// The first byte of a frame holds the version in its upper half and the cipher suite in its lower half.
+/// The first byte of a frame holds the version in its upper half and the cipher suite in its lower
+/// half.
 const VERSION: u8 = 0x20;
 const VERSION_MASK: u8 = 0xf0;
 const CLEARTEXT: u8 = VERSION;
@@ -32,8 +34,8 @@ const TAG_LEN: usize = 16;
 const CHECKSUM_LEN: usize = 4;
 const BODY_LEN: usize = 4 + 4 + 4 + 8 + 8;
 
-/// A value that a peer must echo to prove that its frame is recent: a 4-byte counter that starts at a random number, followed by four
-/// random bytes.
+/// A value that a peer must echo to prove that its frame is recent: a 4-byte counter that starts at
+/// a random number, followed by four random bytes.
 pub(crate) type Challenge = [u8; 8];
 /// Identifies one process of a node. It is chosen at random when the process starts.
 pub(crate) type BootId = [u8; 4];
@@ -76,8 +78,8 @@ pub(super) struct Codec {
     me: NodeId,
     keys: Option<Keyring>,
     cluster: [u8; 4],
-    /// The associated data of the AEAD. The first `name_len` bytes hold the length of the cluster name and the name. The header of the
-    /// current frame follows.
+    /// The associated data of the AEAD. The first `name_len` bytes hold the length of the cluster
+    /// name and the name. The header of the current frame follows.
     associated: Vec<u8>,
     name_len: usize,
     /// The last written frame.
@@ -86,7 +88,8 @@ pub(super) struct Codec {
     read: Vec<u8>,
     /// The sender of the last datagram, if that was authentic.
     sender: Option<NodeId>,
-    /// The nonce generator, which is reseeded every two election timeouts. While it is `None`, nonces come from the driver's random source.
+    /// The nonce generator, which is reseeded every two election timeouts. While it is `None`,
+    /// nonces come from the driver's random source.
     nonces: Option<ChaCha20Rng>,
 }
 
@@ -159,8 +162,9 @@ impl Codec {
                 match &mut self.nonces {
                     Some(nonces) => {
                         nonces.fill_bytes(&mut nonce);
-                        // A clone of a running virtual machine generates the same numbers until it reseeds. Mixing in a hash keeps
-                        // the two from encrypting different data under the same nonce. A CRC-32 would not tell two handshakes apart,
+                        // A clone of a running virtual machine generates the same numbers until it
+                        // reseeds. Mixing in a hash keeps the two from encrypting different data
+                        // under the same nonce. A CRC-32 would not tell two handshakes apart,
                         // because each ends with its own.
                         let mut hasher = DefaultHasher::new();
                         hasher.write(&self.associated);
@@ -184,7 +188,8 @@ impl Codec {
                 );
                 match tag {
                     Ok(tag) => self.written.extend_from_slice(&tag),
-                    // Encryption fails only for gigabytes of input. The receiver ignores an empty datagram.
+                    // Encryption fails only for gigabytes of input. The receiver ignores an empty
+                    // datagram.
                     Err(_) => self.written.clear(),
                 }
             }
@@ -196,7 +201,8 @@ impl Codec {
         &self.written
     }
 
-    /// Authenticates and decodes a frame. Cheap checks come first, so that most unwanted datagrams cost no decryption.
+    /// Authenticates and decodes a frame. Cheap checks come first, so that most unwanted datagrams
+    /// cost no decryption.
     pub(super) fn open(
         &mut self,
         datagram: &[u8],
@@ -245,7 +251,8 @@ impl Codec {
         self.sender
     }
 
-    /// Authenticates and decrypts the bytes after the header, and leaves the plaintext in the `read` buffer.
+    /// Authenticates and decrypts the bytes after the header, and leaves the plaintext in the
+    /// `read` buffer.
     fn decrypt(&mut self, key: u8, rest: &[u8]) -> Result<(), DropReason> {
         self.read.clear();
         match &self.keys {

@@ -1,14 +1,16 @@
 //! Replay protection by challenge and echo, which needs neither synchronized clocks nor sessions.
 //!
-//! Each frame carries the sender's challenge for the receiver, and echoes the receiver's latest challenge. A frame is *fresh* if it echoes
-//! our current or previous challenge, and *stale* otherwise. Only a fresh frame changes the state here, so a replay cannot bring back an
-//! old challenge or an earlier process of the peer.
+//! Each frame carries the sender's challenge for the receiver, and echoes the receiver's latest
+//! challenge. A frame is *fresh* if it echoes our current or previous challenge, and *stale*
+//! otherwise. Only a fresh frame changes the state here, so a replay cannot bring back an old
+//! challenge or an earlier process of the peer.
 //!
 //! A *run* is one process of a node, identified by its boot id.
 //!
-//! A stale frame gets an empty response with the current challenge, so that a live sender can retry. A fresh empty one gets a response only
-//! after a silence, so a replay triggers at most two. A frame that is held back acts like a slow one, and can delay an election by one
-//! election timeout.
+//! A stale frame gets an empty response with the current challenge, so that a live sender can
+//! retry. A fresh empty one gets a response only after a silence, so a replay triggers at most two.
+//! A frame that is held back acts like a slow one, and can delay an election by one election
+//! timeout.
 
 use raft_core::NodeId;
 
@@ -35,10 +37,11 @@ struct Peer {
     current: Challenge,
     /// Our previous challenge, which is still valid, or `NONE`.
     previous: Challenge,
-    /// Whether `previous` was issued before the peer's current run was first heard. It is then accepted only from that run.
+    /// Whether `previous` was issued before the peer's current run was first heard. It is then
+    /// accepted only from that run.
     previous_is_older: bool,
-    /// A challenge that was sent only to the address of a [trial](crate::detour), or `NONE`. It is later than `current`, so that the peer
-    /// adopts it, and it expires with the next renewal.
+    /// A challenge that was sent only to the address of a [trial](crate::detour), or `NONE`. It is
+    /// later than `current`, so that the peer adopts it, and it expires with the next renewal.
     trial: Challenge,
     /// Whether the latest fresh frame has echoed the trial challenge.
     echoes_trial: bool,
@@ -66,8 +69,8 @@ pub(super) enum Verdict {
 impl Freshness {
     /// Replaces the set of peers. Peers that remain keep their challenges and runs.
     pub(super) fn set_peers(&mut self, peers: &[NodeId], random: &mut dyn FnMut(&mut [u8])) {
-        // A removed peer may be added again. It remembers our last challenge and accepts only a later one, so new challenges must continue
-        // after all that were issued.
+        // A removed peer may be added again. It remembers our last challenge and accepts only a
+        // later one, so new challenges must continue after all that were issued.
         for peer in &self.peers {
             if is_later(peer.issued, self.latest) {
                 self.latest = peer.issued;
@@ -95,7 +98,8 @@ impl Freshness {
             .map_or((NONE, NONE), |peer| (peer.current, peer.peer_challenge))
     }
 
-    /// A challenge without its random part. It is older than the current one, so it cannot keep a peer from adopting that.
+    /// A challenge without its random part. It is older than the current one, so it cannot keep a
+    /// peer from adopting that.
     pub(super) fn invalid_challenge(&self, id: NodeId) -> Challenge {
         u64::from(count_of(self.challenges(id).0).wrapping_sub(1)).to_le_bytes()
     }
@@ -147,8 +151,8 @@ impl Freshness {
             .collect()
     }
 
-    /// Checks an authenticated frame for freshness. Only a fresh frame updates the peer's challenge, so that a replay cannot restore an old
-    /// one.
+    /// Checks an authenticated frame for freshness. Only a fresh frame updates the peer's
+    /// challenge, so that a replay cannot restore an old one.
     pub(super) fn check(
         &mut self,
         from: NodeId,
@@ -167,7 +171,8 @@ impl Freshness {
             peer.previous_is_older = false;
             peer.current = peer.issue(random);
             peer.trial = NONE;
-            // The current run has gone silent, so it may have been a clone that has exited. Accept the earlier runs again.
+            // The current run has gone silent, so it may have been a clone that has exited. Accept
+            // the earlier runs again.
             if !peer.heard {
                 peer.former = [None; FORMER_RUNS];
             }
@@ -222,7 +227,8 @@ impl Peer {
             return Verdict::Cloned;
         }
         self.echoes_trial = echoes_trial;
-        // The peer will keep echoing it, and from now on it is sent to whichever address the peer has.
+        // The peer will keep echoing it, and from now on it is sent to whichever address the peer
+        // has.
         if echoes_trial {
             self.previous = std::mem::replace(&mut self.current, self.trial);
             self.previous_is_older = false;
@@ -233,8 +239,8 @@ impl Peer {
             self.former[0] = self.run;
             self.run = run;
             self.peer_challenge = body.challenge;
-            // Issue a new challenge, which makes all recorded frames of other runs stale. As a result, only a live process can look like a
-            // restart or a clone.
+            // Issue a new challenge, which makes all recorded frames of other runs stale. As a
+            // result, only a live process can look like a restart or a clone.
             self.previous = self.current;
             self.previous_is_older = true;
             self.current = self.issue(random);
@@ -272,8 +278,9 @@ fn count_of([a, b, c, d, ..]: Challenge) -> u32 {
     u32::from_le_bytes([a, b, c, d])
 }
 
-/// Whether `one` is newer than `other`, given that both come from the same run. Without this check, replaying a frame that is still fresh
-/// could restore a challenge that the peer has retired, and all our frames to it would be stale.
+/// Whether `one` is newer than `other`, given that both come from the same run. Without this check,
+/// replaying a frame that is still fresh could restore a challenge that the peer has retired, and
+/// all our frames to it would be stale.
 fn is_later(one: Challenge, other: Challenge) -> bool {
     let steps = count_of(one).wrapping_sub(count_of(other));
     (1..1 << 31).contains(&steps)
@@ -329,7 +336,8 @@ mod tests {
             let mut freshness = with_peer(&mut random);
             let mut frames = Vec::new();
             for (number, ours) in (1..=100).zip(renewals) {
-                // The peer renews as often as we do, sometimes a little earlier, sometimes a little later.
+                // The peer renews as often as we do, sometimes a little earlier, sometimes a little
+                // later.
                 if ours {
                     freshness.renew(&mut random);
                 }
@@ -346,8 +354,8 @@ mod tests {
             })
         }
 
-        /// Each step either renews the challenges, or delivers a frame from some run with a recent echo. The value ranges are small, so
-        /// that collisions occur.
+        /// Each step either renews the challenges, or delivers a frame from some run with a recent
+        /// echo. The value ranges are small, so that collisions occur.
         fn a_frame_that_is_not_fresh_changes_nothing(steps: Vec<Option<(u8, usize)>>) -> bool {
             let mut random = counting();
             let mut freshness = with_peer(&mut random);

@@ -1,7 +1,8 @@
 //! The datagram protocol: frame encoding, encryption and replay protection.
 //!
-//! In this API, to *seal* is to encrypt and authenticate a frame, and to *open* is the reverse. The payload of a frame is delivered only if
-//! the frame is authentic, comes from a node with compatible settings, and is fresh. Only calls and referrals need not be fresh.
+//! In this API, to *seal* is to encrypt and authenticate a frame, and to *open* is the reverse. The
+//! payload of a frame is delivered only if the frame is authentic, comes from a node with
+//! compatible settings, and is fresh. Only calls and referrals need not be fresh.
 
 mod content;
 mod digest;
@@ -38,8 +39,8 @@ const UNKNOWN_VOTERS: [u8; 4] = [0; 4];
 
 type Random = Box<dyn FnMut(&mut [u8]) + Send>;
 
-/// The result of authenticating and decoding a datagram. *Fresh* means that the frame echoes a recent challenge of this node, so it is not
-/// an old replay.
+/// The result of authenticating and decoding a datagram. *Fresh* means that the frame echoes a
+/// recent challenge of this node, so it is not an old replay.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Opened<'a> {
     /// A fresh message for the core.
@@ -75,7 +76,8 @@ pub enum Opened<'a> {
         /// Its sender, a peer.
         from: NodeId,
     },
-    /// A peer requests this node's status report. Respond with [`Transport::seal_report`], subject to a rate limit.
+    /// A peer requests this node's status report. Respond with [`Transport::seal_report`], subject
+    /// to a rate limit.
     Question {
         /// Its sender, a peer.
         from: NodeId,
@@ -87,21 +89,24 @@ pub enum Opened<'a> {
         /// Its report.
         report: PeerReport,
     },
-    /// An authenticated frame that echoes none of our valid challenges. Either the peer has not learned the current one, or the frame is a
-    /// replay. It has changed no state.
+    /// An authenticated frame that echoes none of our valid challenges. Either the peer has not
+    /// learned the current one, or the frame is a replay. It has changed no state.
     Stale {
         /// The sender that the frame names.
         from: NodeId,
-        /// The response, which is no longer than the frame. Send it only to the *configured* address of `from`.
+        /// The response, which is no longer than the frame. Send it only to the *configured*
+        /// address of `from`.
         answer: &'a [u8],
     },
     /// The datagram was rejected. The caller only needs to count it.
     Dropped(DropReason),
 }
 
-/// Encrypts and authenticates (*seals*) a node's outgoing datagrams, and verifies and decrypts (*opens*) incoming ones.
+/// Encrypts and authenticates (*seals*) a node's outgoing datagrams, and verifies and decrypts
+/// (*opens*) incoming ones.
 ///
-/// Most users want an [`Endpoint`](crate::Endpoint), which contains a `Transport`, responds to stale frames and renews the challenges.
+/// Most users want an [`Endpoint`](crate::Endpoint), which contains a `Transport`, responds to
+/// stale frames and renews the challenges.
 pub struct Transport {
     timing: TimingDigest,
     initial_voters: [u8; 4],
@@ -115,13 +120,14 @@ pub struct Transport {
 }
 
 impl Transport {
-    /// Creates the transport for one process of a node. `identity` lists the cluster's initial members, or no members if the node is
-    /// joining and does not know them.
+    /// Creates the transport for one process of a node. `identity` lists the cluster's initial
+    /// members, or no members if the node is joining and does not know them.
     ///
-    /// With `keys`, all frames are encrypted and unencrypted ones are rejected. Without keys, encrypted frames are rejected.
+    /// With `keys`, all frames are encrypted and unencrypted ones are rejected. Without keys,
+    /// encrypted frames are rejected.
     ///
-    /// `random` fills a buffer with unpredictable bytes for nonces, challenges and the boot id. Outside of tests, use the operating
-    /// system's generator.
+    /// `random` fills a buffer with unpredictable bytes for nonces, challenges and the boot id.
+    /// Outside of tests, use the operating system's generator.
     pub fn new(
         identity: &Identity,
         timing: TimingDigest,
@@ -146,8 +152,8 @@ impl Transport {
         }
     }
 
-    /// Encodes a datagram of at most [`MAX_DATAGRAM`] bytes with a message for `to`. With `None`, the frame is empty and only carries our
-    /// challenge.
+    /// Encodes a datagram of at most [`MAX_DATAGRAM`] bytes with a message for `to`. With `None`,
+    /// the frame is empty and only carries our challenge.
     #[must_use = "send it"]
     #[doc(alias = "encrypt")]
     pub fn seal(&mut self, to: NodeId, message: Option<&Message>) -> &[u8] {
@@ -158,20 +164,23 @@ impl Transport {
         self.seal_fresh(to, content)
     }
 
-    /// Encodes a datagram with the content of a [`Packet::Datagram`](raft_replica::member::Packet::Datagram).
+    /// Encodes a datagram with the content of a
+    /// [`Packet::Datagram`](raft_replica::member::Packet::Datagram).
     #[must_use = "send it"]
     pub fn seal_datagram(&mut self, to: NodeId, bytes: Bytes) -> &[u8] {
         self.seal_fresh(to, Content::Datagram(bytes))
     }
 
-    /// Encodes a datagram with a fragment of a handshake. A release that does not support handshakes drops it without a warning.
+    /// Encodes a datagram with a fragment of a handshake. A release that does not support
+    /// handshakes drops it without a warning.
     #[must_use = "send it"]
     #[doc(alias = "handshake")]
     pub fn seal_hello(&mut self, to: NodeId, piece: Piece) -> &[u8] {
         self.seal_fresh(to, Content::Handshake(piece))
     }
 
-    /// Encodes a datagram with an MTU probe. A release that does not support probes drops it without a warning.
+    /// Encodes a datagram with an MTU probe. A release that does not support probes drops it
+    /// without a warning.
     #[must_use = "send it"]
     pub fn seal_probe(&mut self, to: NodeId, probe: Probe) -> &[u8] {
         self.seal_fresh(to, Content::Probe(probe))
@@ -184,12 +193,14 @@ impl Transport {
             && !datagram.starts_with(CALL_PREFIX)
     }
 
-    /// Whether a datagram belongs to [`open`](Transport::open) even though it starts like a QUIC packet.
+    /// Whether a datagram belongs to [`open`](Transport::open) even though it starts like a QUIC
+    /// packet.
     pub(crate) fn is_disguised(datagram: &[u8]) -> bool {
         datagram.starts_with(DISGUISE_PREFIX) || datagram.starts_with(REFERRAL_PREFIX)
     }
 
-    /// Encodes a request for the status report of `to`. It is padded to the length of the longest response, to prevent amplification.
+    /// Encodes a request for the status report of `to`. It is padded to the length of the longest
+    /// response, to prevent amplification.
     #[must_use = "send it"]
     pub fn seal_question(&mut self, to: NodeId) -> &[u8] {
         self.seal_fresh(to, Content::Report(ReportMessage::Request))
@@ -243,14 +254,15 @@ impl Transport {
         }
     }
 
-    /// Encodes a *call*: a datagram that announces this node's address to `to`, even if `to` does not know this node.
+    /// Encodes a *call*: a datagram that announces this node's address to `to`, even if `to` does
+    /// not know this node.
     #[must_use = "send it"]
     pub fn seal_call(&mut self, to: NodeId, address: &PeerAddress) -> &[u8] {
         self.seal_with(to, Content::Call(address.clone()), Challenge::default())
     }
 
-    /// Authenticates a call, and returns its sender and the announced address. Returns `None` if the datagram is not a call. A call may be
-    /// a replay, so it changes no state here.
+    /// Authenticates a call, and returns its sender and the announced address. Returns `None` if
+    /// the datagram is not a call. A call may be a replay, so it changes no state here.
     pub fn open_call(
         &mut self,
         datagram: &[u8],
@@ -272,7 +284,8 @@ impl Transport {
         self.seal_with(to, Content::Referral(moved, address), Challenge::default())
     }
 
-    /// As [`open_call`](Transport::open_call), for a referral. Returns the node that it names, and that node's address.
+    /// As [`open_call`](Transport::open_call), for a referral. Returns the node that it names, and
+    /// that node's address.
     pub(crate) fn open_referral(
         &mut self,
         datagram: &[u8],
@@ -293,7 +306,8 @@ impl Transport {
         self.seal_body(to, Content::Greeting, nonce, echo)
     }
 
-    /// Authenticates a greeting, whose sender need not be a peer. Returns the sender, its nonce and its echo.
+    /// Authenticates a greeting, whose sender need not be a peer. Returns the sender, its nonce and
+    /// its echo.
     pub(crate) fn open_greeting(
         &mut self,
         record: &[u8],
@@ -305,7 +319,8 @@ impl Transport {
         }
     }
 
-    /// Encodes an empty frame with the [trial challenge](crate::detour). A response echoes the stale frame that was opened last.
+    /// Encodes an empty frame with the [trial challenge](crate::detour). A response echoes the
+    /// stale frame that was opened last.
     pub(crate) fn seal_trial(&mut self, to: NodeId, is_response: bool) -> &[u8] {
         let challenge = self.freshness.trial(to, &mut *self.random);
         let echo = if is_response {
@@ -320,7 +335,8 @@ impl Transport {
         self.stale_piece.take()
     }
 
-    /// Encodes a fragment of a handshake for the sender of the latest stale frame. That sender learns no valid challenge from it.
+    /// Encodes a fragment of a handshake for the sender of the latest stale frame. That sender
+    /// learns no valid challenge from it.
     pub(crate) fn seal_to_stranger(&mut self, to: NodeId, piece: Piece) -> &[u8] {
         let challenge = self.freshness.invalid_challenge(to);
         self.seal_body(
@@ -364,7 +380,8 @@ impl Transport {
         self.codec.sender()
     }
 
-    /// Returns the last encoded datagram without copying it. `spare` becomes the buffer for the next one.
+    /// Returns the last encoded datagram without copying it. `spare` becomes the buffer for the
+    /// next one.
     pub(crate) fn take_encoded(&mut self, spare: Vec<u8>) -> Vec<u8> {
         self.codec.take_written(spare)
     }
@@ -379,7 +396,8 @@ impl Transport {
         &self.freshness
     }
 
-    /// Reseeds the nonce generator. Nonces have their own generator because the driver's may cost a system call for each one.
+    /// Reseeds the nonce generator. Nonces have their own generator because the driver's may cost a
+    /// system call for each one.
     pub(crate) fn seed_nonces(&mut self) {
         let seed = self.draw_seed();
         self.codec.seed_nonces(seed);
@@ -391,12 +409,14 @@ impl Transport {
         seed
     }
 
-    /// Replaces the set of peers, which starts as the other initial members. Peers that remain keep their challenges.
+    /// Replaces the set of peers, which starts as the other initial members. Peers that remain keep
+    /// their challenges.
     pub fn set_peers(&mut self, peers: &[NodeId]) {
         self.freshness.set_peers(peers, &mut *self.random);
     }
 
-    /// Renews the challenges to all peers. The previous challenges remain valid, and older ones expire.
+    /// Renews the challenges to all peers. The previous challenges remain valid, and older ones
+    /// expire.
     pub fn renew_challenge(&mut self) {
         self.freshness.renew(&mut *self.random);
     }

@@ -1,4 +1,5 @@
-//! The status reports that nodes request from each other for `raft status --all`. The core never sees them.
+//! The status reports that nodes request from each other for `raft status --all`. The core never
+//! sees them.
 
 use raft_core::state::RoleKind;
 use raft_core::{LogIndex, NodeId, Term};
@@ -13,7 +14,8 @@ const RESPONSE: u8 = 0x81;
 const FIRST_NON_CORE_KIND: u8 = 0x80;
 /// The format version, which is the second byte of both.
 const VERSION: u8 = 2;
-/// The length of a request, and the maximum length of a response, so that responses cannot amplify a flood.
+/// The length of a request, and the maximum length of a response, so that responses cannot amplify
+/// a flood.
 const REQUEST_LEN: usize = 80;
 
 /// The part of a node's status that fits into a datagram. The fields are encoded in this order.

@@ -1,10 +1,11 @@
-//! Fragments and reassembles handshakes. A socket that carries QUIC disables IP fragmentation, so a long handshake would never arrive in
-//! one datagram.
+//! Fragments and reassembles handshakes. A socket that carries QUIC disables IP fragmentation, so a
+//! long handshake would never arrive in one datagram.
 
 use bytes::Bytes;
 use raft_replica::member::Packet;
 
-/// With its frame and the UDP and IPv4 headers, a fragment fits into the 576 bytes that every IPv4 host must accept.
+/// With its frame and the UDP and IPv4 headers, a fragment fits into the 576 bytes that every IPv4
+/// host must accept.
 const FRAGMENT_LEN: usize = 420;
 const MAX_FRAGMENTS: usize = Packet::MAX_HELLO.div_ceil(FRAGMENT_LEN);
 
@@ -55,11 +56,12 @@ impl Piece {
     }
 }
 
-/// The fragments received so far of a peer's latest handshake. A retransmission of the same handshake fills in lost fragments.
+/// The fragments received so far of a peer's latest handshake. A retransmission of the same
+/// handshake fills in lost fragments.
 ///
-/// The checksum does not tell handshakes apart: they end with their own CRC-32, and the CRC-32 of such data is a constant. So fragments
-/// that do not fit together are kept until newer ones replace them. Otherwise, after one loss, each handshake would be spoiled by the
-/// end of the previous one.
+/// The checksum does not tell handshakes apart: they end with their own CRC-32, and the CRC-32 of
+/// such data is a constant. So fragments that do not fit together are kept until newer ones replace
+/// them. Otherwise, after one loss, each handshake would be spoiled by the end of the previous one.
 #[derive(Debug, Default)]
 pub(crate) struct Reassembly(Vec<Piece>);
 

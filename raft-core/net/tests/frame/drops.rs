@@ -99,7 +99,8 @@ fn datagrams_of_other_clusters_nodes_keys_and_timings_are_counted_by_reason() {
     );
 }
 
-/// A joining node has no digest of the initial members to send or compare. It must still be able to communicate.
+/// A joining node has no digest of the initial members to send or compare. It must still be able to
+/// communicate.
 #[test]
 fn a_joining_node_need_not_know_the_initial_members() {
     let member = || {

@@ -1,6 +1,7 @@
 //! The bytes of frames.
 //!
-//! This is version 2. Numbers are little-endian, and varints are LEB128. Datagrams longer than 1,200 bytes are rejected.
+//! This is version 2. Numbers are little-endian, and varints are LEB128. Datagrams longer than
+//! 1,200 bytes are rejected.
 //!
 //! | part | bytes | content |
 //! |---|---|---|
@@ -18,8 +19,8 @@
 //! | | the rest | payload |
 //! | trailer | 16 or 4 | Poly1305 tag, or CRC-32 without a key |
 //!
-//! The trailer covers the length of the cluster name (8 bytes), the name, the header and the body. Rejecting a forged datagram costs at
-//! most one decryption.
+//! The trailer covers the length of the cluster name (8 bytes), the name, the header and the body.
+//! Rejecting a forged datagram costs at most one decryption.
 
 use std::time::Duration;
 
@@ -210,7 +211,8 @@ fn the_second_key_opens_datagrams_too() {
     assert_eq!(b.open(&datagram), Opened::Message { from: A, message });
 }
 
-/// An encrypted frame must not reveal its message, and must differ from other frames of the same message.
+/// An encrypted frame must not reveal its message, and must differ from other frames of the same
+/// message.
 #[test]
 fn an_encrypted_frame_hides_its_message() {
     for (name, message) in messages(7_000_000_000, 9_000_000_000, 300) {

@@ -42,7 +42,8 @@ fn a_message_is_accepted_once_its_sender_has_learned_the_challenge() {
     }
 }
 
-/// The sender encrypts all of these before it can learn the new challenge that its first frame triggers.
+/// The sender encrypts all of these before it can learn the new challenge that its first frame
+/// triggers.
 #[test]
 fn the_whole_first_burst_after_a_start_is_accepted() {
     let mut a = encrypted(A, 1);
@@ -70,7 +71,8 @@ fn renewals_lose_no_datagram_while_both_nodes_send() {
     }
 }
 
-/// A node that installs a snapshot forgets the members that were added after it, until it receives those entries.
+/// A node that installs a snapshot forgets the members that were added after it, until it receives
+/// those entries.
 #[test]
 fn a_peer_that_was_removed_and_added_again_is_accepted() {
     for seed in 0..100 {
@@ -284,8 +286,9 @@ impl World {
 }
 
 testkit::seeded::properties! {
-    /// No recording from before a restart of its receiver or from before two renewals is accepted. No response is longer
-    /// than its cause, every exchange of responses ends, and no history locks a node out.
+    /// No recording from before a restart of its receiver or from before two renewals is accepted.
+    /// No response is longer than its cause, every exchange of responses ends, and no history locks
+    /// a node out.
     fn no_replay_is_accepted_late_amplified_or_locks_out_a_peer(steps: Vec<Step>) -> TestResult {
         let mut world = World::new();
         for (index, step) in steps.iter().enumerate() {
@@ -293,8 +296,8 @@ testkit::seeded::properties! {
                 return TestResult::error(format!("step {index}: {error}"));
             }
         }
-        // A new message is accepted after at most three responses: both nodes learn the other's challenge, and one more is
-        // needed after a restart.
+        // A new message is accepted after at most three responses: both nodes learn the other's
+        // challenge, and one more is needed after a restart.
         for _ in 0..2 {
             for node in [0, 1] {
                 world.seal(node);

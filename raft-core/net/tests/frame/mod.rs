@@ -1,4 +1,5 @@
-//! Datagrams through the public interface: their bytes, their freshness, and the reasons to drop them.
+//! Datagrams through the public interface: their bytes, their freshness, and the reasons to drop
+//! them.
 
 mod drops;
 mod format;

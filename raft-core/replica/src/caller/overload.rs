@@ -1,14 +1,18 @@
 //! Serves the clients that are still waiting, while a caller's commands time out.
 //!
-//! In an overload, the oldest command is about to time out. A queue that sends it first makes the members work only for clients that have
-//! gone, and their retries sustain the overload after its cause has ended. Three rules prevent that, and all end with the timeouts:
+//! In an overload, the oldest command is about to time out. A queue that sends it first makes the
+//! members work only for clients that have gone, and their retries sustain the overload after its
+//! cause has ended. Three rules prevent that, and all end with the timeouts:
 //!
 //! - The newest commands go first.
-//! - Only as many commands are in flight as get their results in time, because nothing can overtake a command that is in the log.
-//! - A command that has outlasted the timeouts of others is *patient*. Such commands go before the newest, and have a limit of their own.
-//!   Otherwise clients that leave before any result could arrive would close the window for everyone.
+//! - Only as many commands are in flight as get their results in time, because nothing can overtake
+//!   a command that is in the log.
+//! - A command that has outlasted the timeouts of others is *patient*. Such commands go before the
+//!   newest, and have a limit of their own. Otherwise clients that leave before any result could
+//!   arrive would close the window for everyone.
 //!
-//! By the first timeout, a burst could have filled the log with the work of many timeouts. So a [`Precaution`] precedes these rules.
+//! By the first timeout, a burst could have filled the log with the work of many timeouts. So a
+//! [`Precaution`] precedes these rules.
 
 mod limit;
 
@@ -23,11 +27,13 @@ pub(super) const LEAST_PATIENCE: Duration = Duration::from_millis(10);
 /// A timeout is remembered for as long as its client has waited, but at least for this long.
 const LEAST_MEMORY: Duration = Duration::from_secs(1);
 
-/// The limits treat every timeout as at least this many round trips. A request then counts as too slow only if it has spent most of its
-/// time in a queue, although it also waits for the syncs of others, and for that of its own member.
+/// The limits treat every timeout as at least this many round trips. A request then counts as too
+/// slow only if it has spent most of its time in a queue, although it also waits for the syncs of
+/// others, and for that of its own member.
 const LEAST_ROUND_TRIPS: u32 = 16;
 
-/// How long a request takes if it does not queue. A smaller window cannot shorten that time, and would only serve fewer clients.
+/// How long a request takes if it does not queue. A smaller window cannot shorten that time, and
+/// would only serve fewer clients.
 ///
 /// It is the lower of two estimates, because each can include a queue that the other does not.
 #[derive(Clone, Copy, Default)]
@@ -40,7 +46,8 @@ pub(super) struct RoundTrip {
 
 impl RoundTrip {
     pub(super) fn record(&mut self, took: Duration, request: &Samples) {
-        // Our own queue cannot explain more than the rest, so the estimate follows disks or links that have become slower.
+        // Our own queue cannot explain more than the rest, so the estimate follows disks or links
+        // that have become slower.
         let least = request.samples[0].per_command(took);
         self.quickest = Some(self.quickest.unwrap_or(took).clamp(least, took));
     }
@@ -52,13 +59,15 @@ impl RoundTrip {
     }
 }
 
-/// Keeps the number of commands in flight from multiplying while they queue, but no call has timed out yet. It changes no order, and lets
-/// the number grow for as long as that raises the throughput.
+/// Keeps the number of commands in flight from multiplying while they queue, but no call has timed
+/// out yet. It changes no order, and lets the number grow for as long as that raises the
+/// throughput.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Precaution(Option<Limit>);
 
 impl Precaution {
-    /// A request that takes longer than this, and than [`LEAST_ROUND_TRIPS`] commits, has probably waited for the state machine.
+    /// A request that takes longer than this, and than [`LEAST_ROUND_TRIPS`] commits, has probably
+    /// waited for the state machine.
     const SLOW: Duration = Duration::from_millis(250);
     /// It plans for a timeout of this many slow requests.
     const PATIENCE: u32 = 4;
@@ -109,8 +118,9 @@ pub(super) struct Overload {
     /// When it ends, unless another call times out.
     pub(super) until: Duration,
     longest: Longest,
-    /// The longest among the timeouts that are much shorter than that. In an outage even patient clients time out. If they then had to
-    /// outlast their own timeout, they would keep failing for as long as the others cause an overload.
+    /// The longest among the timeouts that are much shorter than that. In an outage even patient
+    /// clients time out. If they then had to outlast their own timeout, they would keep failing for
+    /// as long as the others cause an overload.
     shorter: Longest,
     /// The limit for all commands, and the one up to which patient commands may exceed it.
     limits: [Limit; 2],
@@ -132,7 +142,8 @@ pub(super) struct Samples {
 }
 
 impl Samples {
-    /// `in_flight` includes the request's own `commands`. The work on none of them has begun before `since`.
+    /// `in_flight` includes the request's own `commands`. The work on none of them has begun before
+    /// `since`.
     pub(super) fn new(
         commands: usize,
         in_flight: usize,
@@ -201,7 +212,8 @@ impl Overload {
         now.saturating_sub(with_margin(outlasted.waited))
     }
 
-    /// How many commands may be in flight, depending on whether the next one is patient. It is at least one.
+    /// How many commands may be in flight, depending on whether the next one is patient. It is at
+    /// least one.
     pub(super) fn limit(&self, is_patient: bool) -> usize {
         let [all, patient] = self.limits.map(|limit| limit.commands);
         if is_patient { all.max(patient) } else { all }
@@ -222,7 +234,8 @@ impl Overload {
         }
     }
 
-    /// The retry is due. The request may only be slow, and then as many commands again must not follow it.
+    /// The retry is due. The request may only be slow, and then as many commands again must not
+    /// follow it.
     pub(super) fn expired(&mut self, request: &Samples, now: Duration) {
         for (limit, sample) in self.limits.iter_mut().zip(&request.samples) {
             limit.lower(sample, now);

@@ -1,4 +1,5 @@
-//! Tells the members which cached results they may drop. Those take up memory, and space in every snapshot.
+//! Tells the members which cached results they may drop. Those take up memory, and space in every
+//! snapshot.
 
 use std::time::Duration;
 
@@ -7,7 +8,8 @@ use crate::StateMachine;
 use crate::progress::AppliedState;
 
 impl<S: StateMachine> Caller<S> {
-    /// When to acknowledge the last results explicitly. The next command would do so, but an idle caller may never send one.
+    /// When to acknowledge the last results explicitly. The next command would do so, but an idle
+    /// caller may never send one.
     pub(super) fn release_due(&self) -> Option<Duration> {
         let is_idle = (self.has_cached_results || self.awaits_release)
             && self.stop_reason.is_none()
@@ -16,7 +18,8 @@ impl<S: StateMachine> Caller<S> {
         is_idle.then(|| since.saturating_add(self.release_backoff.of(self.retry_timeout)))
     }
 
-    /// Schedules an empty request, which acknowledges the received results so that the members can drop them.
+    /// Schedules an empty request, which acknowledges the received results so that the members can
+    /// drop them.
     pub(super) fn release_results(&mut self) {
         self.session.wants_empty_request |= std::mem::take(&mut self.has_cached_results);
     }

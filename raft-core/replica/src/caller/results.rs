@@ -1,15 +1,17 @@
 //! Limits how many commands a caller has in flight, by the size of their results.
 //!
-//! Every member holds a result in memory, in its snapshots and in its progress, until the caller has acknowledged it. Small commands can
-//! have large results, so a limit on the commands' own size does not bound that. The members cannot refuse a command either, because the
-//! size of a result may differ between binaries. So the caller predicts it from the recent ones.
+//! Every member holds a result in memory, in its snapshots and in its progress, until the caller
+//! has acknowledged it. Small commands can have large results, so a limit on the commands' own size
+//! does not bound that. The members cannot refuse a command either, because the size of a result
+//! may differ between binaries. So the caller predicts it from the recent ones.
 
 /// How many commands may be in flight before a burst has shown the size of its results.
 const INITIAL_COMMANDS: usize = 256;
 /// The factor by which that number grows in each round trip.
 const GROWTH: usize = 4;
-/// However small the recent results were, each command in flight uses this much of the budget, in bytes. That limits the damage when they
-/// turn out larger. A database is slower than a state in memory, so it needs fewer commands in flight.
+/// However small the recent results were, each command in flight uses this much of the budget, in
+/// bytes. That limits the damage when they turn out larger. A database is slower than a state in
+/// memory, so it needs fewer commands in flight.
 const LEAST_SHARE: usize = 4 << 10;
 const LEAST_SHARE_IN_DATABASE: usize = 16 << 10;
 /// The default for the total size of the results in flight, in bytes.
@@ -18,11 +20,14 @@ const DEFAULT_BUDGET: usize = 16 << 20;
 #[derive(Clone)]
 pub(super) struct ResultLimit {
     pub(super) budget: usize,
-    /// The size that each result is assumed to have. It follows larger results at once, and smaller ones by halving.
+    /// The size that each result is assumed to have. It follows larger results at once, and smaller
+    /// ones by halving.
     size: usize,
-    /// The largest number of commands that were in flight together, in the current burst and in the previous one.
+    /// The largest number of commands that were in flight together, in the current burst and in the
+    /// previous one.
     peaks: [usize; 2],
-    /// The same, but only as of the latest results. Commands that have none yet say nothing about their size.
+    /// The same, but only as of the latest results. Commands that have none yet say nothing about
+    /// their size.
     proven: usize,
 }
 
@@ -71,7 +76,8 @@ impl ResultLimit {
 mod tests {
     use super::*;
 
-    /// Sends as many of these commands as allowed, and receives their results. Returns how many it has sent.
+    /// Sends as many of these commands as allowed, and receives their results. Returns how many it
+    /// has sent.
     fn round_trip(limit: &mut ResultLimit, pending: usize, size: usize) -> usize {
         let sent = pending.min(limit.commands(true));
         limit.sent(sent);

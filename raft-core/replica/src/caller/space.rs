@@ -1,4 +1,5 @@
-//! What a caller does when a disk is full: it refuses commands before they are sent, and ends those that would block later ones.
+//! What a caller does when a disk is full: it refuses commands before they are sent, and ends those
+//! that would block later ones.
 
 use std::time::Duration;
 
@@ -12,8 +13,9 @@ const FULL_DISK_BACKOFF: Duration = Duration::from_secs(1);
 const TOO_LARGE_BACKOFF: Duration = Duration::from_secs(10);
 
 impl<S: StateMachine> Caller<S> {
-    /// Reports that the disk of this member or of the leader is full. New commands are rejected for a second, or until the leader changes,
-    /// unless they [shrink](StateMachine::shrinks) the state.
+    /// Reports that the disk of this member or of the leader is full. New commands are rejected for
+    /// a second, or until the leader changes, unless they [shrink](StateMachine::shrinks) the
+    /// state.
     pub fn disk_is_full(&mut self, now: Duration) {
         self.full_until = now + FULL_DISK_BACKOFF;
         self.release_results();
@@ -25,8 +27,8 @@ impl<S: StateMachine> Caller<S> {
         self.first_last_write = self.session.next_ticket();
     }
 
-    /// Ends the commands that were accepted since then. They would otherwise wait for the next leader, which waits for their client to
-    /// exit.
+    /// Ends the commands that were accepted since then. They would otherwise wait for the next
+    /// leader, which waits for their client to exit.
     pub(crate) fn refuse_last_writes(&mut self, now: Duration) {
         self.disk_is_full(now);
         let dropped = self
@@ -36,8 +38,9 @@ impl<S: StateMachine> Caller<S> {
         self.send_again();
     }
 
-    /// The leader has no space for the request of this size, and no other member has taken over. Retrying it would hold up all later
-    /// commands for ever. An earlier copy may still be committed, so the outcome of its command is unknown.
+    /// The leader has no space for the request of this size, and no other member has taken over.
+    /// Retrying it would hold up all later commands for ever. An earlier copy may still be
+    /// committed, so the outcome of its command is unknown.
     pub(crate) fn request_is_too_large(&mut self, bytes: usize, now: Duration) {
         let Some(sent) = self.window.find(bytes) else {
             return;

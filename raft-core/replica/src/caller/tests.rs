@@ -1,4 +1,5 @@
-//! A caller whose clients time out, with a leader that gets its requests in any order, twice or never.
+//! A caller whose clients time out, with a leader that gets its requests in any order, twice or
+//! never.
 
 use std::collections::BTreeMap;
 
@@ -244,7 +245,8 @@ fn a_request_that_fits_nowhere_does_not_fail_the_last_command_that_still_waits_i
     assert_eq!(cluster.sent()[2..], [[kept]]);
 }
 
-/// The order in which the commands 4 to 20 run. The first is patient, and the four before it have filled the window and timed out.
+/// The order in which the commands 4 to 20 run. The first is patient, and the four before it have
+/// filled the window and timed out.
 fn order_after_timeouts(pause: Duration) -> Vec<usize> {
     let mut cluster = Cluster::new().with_session();
     let impatient = [ANY; 4].map(|order| cluster.submit(order));

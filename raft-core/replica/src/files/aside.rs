@@ -1,7 +1,9 @@
-//! Moves files that a member must not use any more to `aside/`, where an operator may still need their data.
+//! Moves files that a member must not use any more to `aside/`, where an operator may still need
+//! their data.
 //!
-//! A member that is short of space deletes the log and the snapshots there, but only those of the cluster that has admitted it. That
-//! cluster holds every entry that they have committed. The files of any other cluster may be the only copy.
+//! A member that is short of space deletes the log and the snapshots there, but only those of the
+//! cluster that has admitted it. That cluster holds every entry that they have committed. The files
+//! of any other cluster may be the only copy.
 
 use std::io::{self, ErrorKind};
 
@@ -31,10 +33,11 @@ pub(crate) fn was_used(dir: &dyn Dir) -> io::Result<bool> {
     Ok(!data(dir)?.is_empty() || dir.list(ASIDE)?.iter().any(is_own))
 }
 
-/// Moves the files of a lost disk to a numbered folder, and returns it unless there was nothing to move. A member that `may_bootstrap`
-/// keeps its initial state.
+/// Moves the files of a lost disk to a numbered folder, and returns it unless there was nothing to
+/// move. A member that `may_bootstrap` keeps its initial state.
 ///
-/// The state file is only copied, so that the directory never looks new. That copy comes last, and completes the folder.
+/// The state file is only copied, so that the directory never looks new. That copy comes last, and
+/// completes the folder.
 pub(crate) fn set_aside(dir: &dyn Dir, may_bootstrap: bool) -> io::Result<Option<String>> {
     let mut names = data(dir)?;
     if may_bootstrap && names.is_empty() {
@@ -100,7 +103,8 @@ fn choose_folder(dir: &dyn Dir, names: &[String]) -> io::Result<String> {
     Ok(format!("{ASIDE}/{}", u64::from(last) + u64::from(!resumes)))
 }
 
-/// Moves one damaged file, such as `log/0000000001` to `aside/damaged/log.0000000001.1`. The last number counts files of the same name.
+/// Moves one damaged file, such as `log/0000000001` to `aside/damaged/log.0000000001.1`. The last
+/// number counts files of the same name.
 pub(super) fn set_aside_damaged(dir: &dyn Dir, name: &str) -> io::Result<()> {
     for (around, folder) in [("", ASIDE), (ASIDE, DAMAGED)] {
         dir.create_folder(folder)?;
@@ -130,10 +134,12 @@ fn damaged(dir: &dyn Dir) -> io::Result<Vec<String>> {
     Ok(names.map(|name| format!("{DAMAGED}/{name}")).collect())
 }
 
-/// The snapshots and the log in a folder, if they belong to this cluster. The file that proves it comes last.
+/// The snapshots and the log in a folder, if they belong to this cluster. The file that proves it
+/// comes last.
 ///
-/// The state file is no proof: it may be the damaged file, or come from elsewhere. But each snapshot has the random cluster id in its
-/// header, and a log without a snapshot has it in an early entry. A search for its bytes works on damaged files too.
+/// The state file is no proof: it may be the damaged file, or come from elsewhere. But each
+/// snapshot has the random cluster id in its header, and a log without a snapshot has it in an
+/// early entry. A search for its bytes works on damaged files too.
 fn data_of_cluster(dir: &dyn Dir, prefix: &str, cluster_id: u64) -> io::Result<Vec<String>> {
     let mut names = own::paths(dir, prefix, snapshots::FOLDER)?;
     names.extend(own::paths(dir, prefix, segments::FOLDER)?);
@@ -149,7 +155,8 @@ fn data_of_cluster(dir: &dyn Dir, prefix: &str, cluster_id: u64) -> io::Result<V
     Ok(names)
 }
 
-/// The files that a member of this cluster may delete. Those in `aside/damaged/` were replaced by a snapshot of its own.
+/// The files that a member of this cluster may delete. Those in `aside/damaged/` were replaced by a
+/// snapshot of its own.
 fn obsolete(dir: &dyn Dir, cluster_id: u64) -> io::Result<Vec<String>> {
     let mut names = damaged(dir)?;
     for folder in dir.list(ASIDE)? {
@@ -174,7 +181,8 @@ pub(crate) fn delete_obsolete(dir: &dyn Dir, cluster_id: u64) -> io::Result<usiz
     Ok(names.len())
 }
 
-/// The space that a directory would have for a log and snapshots after this cluster has admitted it as a new disk.
+/// The space that a directory would have for a log and snapshots after this cluster has admitted it
+/// as a new disk.
 pub(crate) fn capacity(dir: &dyn Dir, cluster_id: u64) -> io::Result<u64> {
     let names = [
         obsolete(dir, cluster_id)?,

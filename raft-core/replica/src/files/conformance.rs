@@ -1,4 +1,5 @@
-//! Tests a driver's [`Dir`]. A wrong one often works until a restart or a compaction, and then fails on all members.
+//! Tests a driver's [`Dir`]. A wrong one often works until a restart or a compaction, and then
+//! fails on all members.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -140,15 +141,16 @@ const RULES: &[Rule] = &[
     }),
 ];
 
-/// Tests that an implementation of [`Dir`] behaves as a member expects. Pass a scratch directory with a few megabytes of free space.
-/// Two empty folders stay in it.
+/// Tests that an implementation of [`Dir`] behaves as a member expects. Pass a scratch directory
+/// with a few megabytes of free space. Two empty folders stay in it.
 ///
-/// It can neither cut the power nor fill the disk. So review yourself that both `sync` methods reach stable storage, and that a full
-/// disk returns the [required error kind](Dir#errors).
+/// It can neither cut the power nor fill the disk. So review yourself that both `sync` methods
+/// reach stable storage, and that a full disk returns the [required error kind](Dir#errors).
 ///
 /// # Errors
 ///
-/// The message states the first rule that does not hold, and the error of the call if one has failed.
+/// The message states the first rule that does not hold, and the error of the call if one has
+/// failed.
 pub fn check_dir(dir: &dyn Dir) -> io::Result<()> {
     RULES.iter().try_for_each(|(rule, test)| {
         let cause = match test(dir) {

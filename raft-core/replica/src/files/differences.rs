@@ -1,7 +1,9 @@
-//! The files `differences` and `minority`, with the members whose states were found to differ. They exist only after such a finding.
+//! The files `differences` and `minority`, with the members whose states were found to differ. They
+//! exist only after such a finding.
 //!
-//! Each holds ids (8 bytes each) and a CRC-32 (4), little-endian. They are separate because 0.1.3 reads only this format, and knows only
-//! the first. The next comparison finds the same members again, so an unreadable file is ignored.
+//! Each holds ids (8 bytes each) and a CRC-32 (4), little-endian. They are separate because 0.1.3
+//! reads only this format, and knows only the first. The next comparison finds the same members
+//! again, so an unreadable file is ignored.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,7 +22,8 @@ pub(crate) const MAX_MEMBERS: usize = 256;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Differences {
     pub(crate) differing: BTreeSet<NodeId>,
-    /// Those of them that differ from a majority of equal voters, or have received the state of such a member.
+    /// Those of them that differ from a majority of equal voters, or have received the state of
+    /// such a member.
     pub(crate) minority: BTreeSet<NodeId>,
 }
 
@@ -57,7 +60,8 @@ pub(crate) fn includes(dir: &dyn Dir, id: NodeId) -> bool {
     read_members(dir, DIFFERING).contains(&id)
 }
 
-/// The minority comes first, so that a member that is reported after a crash also stays out of the leadership.
+/// The minority comes first, so that a member that is reported after a crash also stays out of the
+/// leadership.
 pub(crate) fn write(dir: &dyn Dir, differences: &Differences) -> io::Result<()> {
     replace(dir, TEMPORARY, MINORITY, &encode(&differences.minority))?;
     replace(dir, TEMPORARY, DIFFERING, &encode(&differences.differing))

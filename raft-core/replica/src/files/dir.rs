@@ -9,20 +9,25 @@ use std::time::Duration;
 /// How much is written between two syncs. A large unsynced file would delay the syncs of the log.
 const SYNC_EVERY: u64 = 1 << 20;
 
-/// A directory that no other member uses. Names are relative to it, as in `log/0000000001`; its own name is empty.
+/// A directory that no other member uses. Names are relative to it, as in `log/0000000001`; its own
+/// name is empty.
 ///
-/// Nothing survives a power cut unless it was synced: content by [`File::sync`], and names by [`Dir::sync`].
+/// Nothing survives a power cut unless it was synced: content by [`File::sync`], and names by
+/// [`Dir::sync`].
 ///
-/// `raft_files::StateDir` uses real files. `raft_driver_sim::cluster::SimDir` keeps them in memory, and simulates power cuts and full disks.
-/// Test your own implementation with [`check_dir`](super::check_dir).
+/// `raft_files::StateDir` uses real files. `raft_driver_sim::cluster::SimDir` keeps them in memory,
+/// and simulates power cuts and full disks. Test your own implementation with
+/// [`check_dir`](super::check_dir).
 ///
 /// # Errors
 ///
-/// The member handles two situations, which it recognizes by the kind of the error. It treats any other error as a failure of the disk.
+/// The member handles two situations, which it recognizes by the kind of the error. It treats any
+/// other error as a failure of the disk.
 ///
 /// - A missing file must be [`ErrorKind::NotFound`], in `open` and in `remove`.
-/// - A full disk must be [`ErrorKind::StorageFull`] or [`ErrorKind::QuotaExceeded`], in every call of a `Dir` or a [`File`]. Otherwise the
-///   member stops, instead of refusing writes until there is space.
+/// - A full disk must be [`ErrorKind::StorageFull`] or [`ErrorKind::QuotaExceeded`], in every call
+///   of a `Dir` or a [`File`]. Otherwise the member stops, instead of refusing writes until there
+///   is space.
 pub trait Dir: Debug + Send + Sync {
     /// The path of a file, for error messages.
     fn path(&self, name: &str) -> PathBuf;
@@ -30,12 +35,13 @@ pub trait Dir: Debug + Send + Sync {
     fn open(&self, name: &str) -> io::Result<Box<dyn File>>;
     /// Makes a new, empty file, in place of any file with this name.
     fn create(&self, name: &str) -> io::Result<Box<dyn File>>;
-    /// Renames a file, and replaces `to` atomically. It may move to another folder, whose own name must be durable. After a power
-    /// cut the file has either name, until both folders are synced.
+    /// Renames a file, and replaces `to` atomically. It may move to another folder, whose own name
+    /// must be durable. After a power cut the file has either name, until both folders are synced.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
-    /// The names of the files and folders in a folder, in any order and without the folder's name. A missing folder has none.
+    /// The names of the files and folders in a folder, in any order and without the folder's name.
+    /// A missing folder has none.
     fn list(&self, folder: &str) -> io::Result<Vec<String>>;
     /// Makes a folder, unless it exists. The folder around it must exist.
     fn create_folder(&self, folder: &str) -> io::Result<()>;
@@ -43,13 +49,15 @@ pub trait Dir: Debug + Send + Sync {
     fn sync(&self, folder: &str) -> io::Result<()>;
     /// The free space in bytes, or `u64::MAX` if it is unknown.
     fn free(&self) -> io::Result<u64>;
-    /// Whether file descriptors are short, so that the member should keep no more files open than it needs.
+    /// Whether file descriptors are short, so that the member should keep no more files open than
+    /// it needs.
     fn is_short_of_descriptors(&self) -> bool {
         false
     }
-    /// When the file system created a file, as the time since 1970. The member compares it with the time that it has recorded, to detect
-    /// a directory that was copied. So only a copy may have another time: writing, renaming, a restart and a new mount must not change it.
-    /// Return `None` if there is no such time.
+    /// When the file system created a file, as the time since 1970. The member compares it with the
+    /// time that it has recorded, to detect a directory that was copied. So only a copy may have
+    /// another time: writing, renaming, a restart and a new mount must not change it. Return `None`
+    /// if there is no such time.
     fn birth_time(&self, name: &str) -> Option<Duration> {
         let _ = name;
         None
@@ -68,17 +76,19 @@ pub trait File: Debug + Send + Sync {
     fn truncate(&self, length: u64) -> io::Result<()>;
     /// Brings the content and the length to stable storage.
     fn sync(&self) -> io::Result<()>;
-    /// Makes the next read come from the disk. After a failed sync, the cache can hold bytes that never reached the disk.
+    /// Makes the next read come from the disk. After a failed sync, the cache can hold bytes that
+    /// never reached the disk.
     fn drop_cache(&self) -> io::Result<()>;
-    /// Extends the file to this length and occupies that space without writing it, like `fallocate`. This must be fast. Without it, a
-    /// member finds a quota only when a write fails.
+    /// Extends the file to this length and occupies that space without writing it, like
+    /// `fallocate`. This must be fast. Without it, a member finds a quota only when a write fails.
     fn allocate(&self, length: u64) -> io::Result<()> {
         let _ = length;
         Err(ErrorKind::Unsupported.into())
     }
 }
 
-/// Replaces a file at the top of the directory. After an error, stable storage holds the old or the new content.
+/// Replaces a file at the top of the directory. After an error, stable storage holds the old or the
+/// new content.
 pub(super) fn replace(dir: &dyn Dir, temporary: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
     replace_with(dir, temporary, name, || bytes)
 }

@@ -1,4 +1,5 @@
-//! The part of the state file that identifies a data directory and its cluster. Handshakes carry it too.
+//! The part of the state file that identifies a data directory and its cluster. Handshakes carry it
+//! too.
 //!
 //! These types are stored and sent in postcard, so the order of fields and variants is fixed.
 
@@ -24,11 +25,14 @@ impl DiskId {
     pub(crate) const NONE: DiskId = DiskId(0);
 }
 
-/// A disk and its priority. If two empty disks want the same node id during a bootstrap, all nodes choose the higher one.
+/// A disk and its priority. If two empty disks want the same node id during a bootstrap, all nodes
+/// choose the higher one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct DiskRank {
-    /// Rises when an outranked node starts over, so that a disk that is gone cannot block the bootstrap for ever. The record of a
-    /// recovered cluster marks a [rehearsal](DiskIdentity::is_rehearsal) here, because all releases store this field and pass it on.
+    /// Rises when an outranked node starts over, so that a disk that is gone cannot block the
+    /// bootstrap for ever. The record of a recovered cluster marks a
+    /// [rehearsal](DiskIdentity::is_rehearsal) here, because all releases store this field and pass
+    /// it on.
     pub(crate) attempt: u32,
     pub(crate) disk: DiskId,
 }
@@ -88,12 +92,14 @@ pub(crate) enum DiskStatus {
     Empty,
     /// It belongs to a cluster. Only this status runs the core.
     Admitted,
-    /// Its files are damaged or outdated, and must not be used again. It may ask to rejoin, but never bootstraps.
+    /// Its files are damaged or outdated, and must not be used again. It may ask to rejoin, but
+    /// never bootstraps.
     Lost,
-    /// Its cluster was recovered without it. It may hold writes that the recovery has dropped, so it never heals. An
-    /// [unfinished recovery](DiskIdentity::unfinished) has this status too.
+    /// Its cluster was recovered without it. It may hold writes that the recovery has dropped, so
+    /// it never heals. An [unfinished recovery](DiskIdentity::unfinished) has this status too.
     Retired,
-    /// Its cluster has replaced entries that it has committed. It may hold the only copy, so it never heals.
+    /// Its cluster has replaced entries that it has committed. It may hold the only copy, so it
+    /// never heals.
     Diverged,
 }
 
@@ -101,13 +107,14 @@ pub(crate) enum DiskStatus {
 pub(crate) struct DiskIdentity {
     pub(crate) status: DiskStatus,
     pub(crate) rank: DiskRank,
-    /// Provisional until there is a cluster id. An empty member keeps the highest rank that it has seen for each node id, and an admitted
-    /// one the first disk.
+    /// Provisional until there is a cluster id. An empty member keeps the highest rank that it has
+    /// seen for each node id, and an admitted one the first disk.
     pub(crate) bootstrap: BootstrapRecord,
     pub(crate) cluster_id: Option<u64>,
     /// How often the node id had moved to a new disk before it came to this one.
     pub(crate) incarnation: u32,
-    /// The entry that began this incarnation. An earlier snapshot would make this node take itself for the previous disk.
+    /// The entry that began this incarnation. An earlier snapshot would make this node take itself
+    /// for the previous disk.
     pub(crate) since: LogPosition,
     /// The ids that the cluster had before its recoveries, the latest first.
     pub(crate) former_cluster_ids: Vec<u64>,
@@ -135,7 +142,8 @@ impl DiskIdentity {
         self.status == DiskStatus::Admitted
     }
 
-    /// The cluster id, or the one that the provisional bootstrap record would give. Packet headers carry this.
+    /// The cluster id, or the one that the provisional bootstrap record would give. Packet headers
+    /// carry this.
     pub(crate) fn effective_cluster_id(&self) -> u64 {
         self.cluster_id.unwrap_or_else(|| self.bootstrap.hash())
     }
@@ -153,7 +161,8 @@ impl DiskIdentity {
             .filter(|_| self.is_initial_disk(id))
     }
 
-    /// The node on which the cluster was last recovered. `None` also if a short handshake has left it out.
+    /// The node on which the cluster was last recovered. `None` also if a short handshake has left
+    /// it out.
     pub(crate) fn survivor(&self) -> Option<NodeId> {
         let mut disks = self.bootstrap.0.iter();
         let (id, _) = disks.find(|(_, rank)| rank.disk != DiskId::NONE)?;
@@ -204,7 +213,8 @@ impl DiskIdentity {
         rank.and_modify(|rank| rank.attempt = REHEARSAL);
     }
 
-    /// What a [recovered](Self::recovered) disk stores until its log is complete. Every release refuses to start with it.
+    /// What a [recovered](Self::recovered) disk stores until its log is complete. Every release
+    /// refuses to start with it.
     pub(crate) fn unfinished(&self) -> DiskIdentity {
         DiskIdentity {
             status: DiskStatus::Retired,

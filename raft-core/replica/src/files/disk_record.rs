@@ -1,11 +1,14 @@
-//! The file `disk`, which ties a data directory to its state machine, and holds the evidence of old copies and lost writes.
+//! The file `disk`, which ties a data directory to its state machine, and holds the evidence of old
+//! copies and lost writes.
 //!
-//! It holds `raftdsk1`, a [`DiskRecord`] and a [`Birth`] in postcard, and the CRC-32 of all three, little-endian. It is replaced atomically.
-//! It is not a part of the state file because it changes every second under load, and the member must not wait for that.
+//! It holds `raftdsk1`, a [`DiskRecord`] and a [`Birth`] in postcard, and the CRC-32 of all three,
+//! little-endian. It is replaced atomically. It is not a part of the state file because it changes
+//! every second under load, and the member must not wait for that.
 //!
-//! The file records its own birth time, which `cp`, `tar` and `rsync` cannot preserve. Each version is a new file, so an earlier version
-//! stands out even if it is copied into the existing file. Releases up to 0.1.8 ignore the birth time, and leave it out when they replace
-//! the file, so a rollback leaves no outdated time behind.
+//! The file records its own birth time, which `cp`, `tar` and `rsync` cannot preserve. Each version
+//! is a new file, so an earlier version stands out even if it is copied into the existing file.
+//! Releases up to 0.1.8 ignore the birth time, and leave it out when they replace the file, so a
+//! rollback leaves no outdated time behind.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -25,9 +28,11 @@ const MAX_LEN: u64 = 1 << 16;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DiskRecord {
-    /// The disk id under which the log was created. The progress of a state machine on disk names it.
+    /// The disk id under which the log was created. The progress of a state machine on disk names
+    /// it.
     pub(crate) disk: DiskId,
-    /// Whether the state machine may still hold data of another origin, because the node has joined and has yet to load a snapshot.
+    /// Whether the state machine may still hold data of another origin, because the node has joined
+    /// and has yet to load a snapshot.
     pub(crate) awaits_state: bool,
     /// Rises after the log, the term or the vote has changed, and never falls.
     pub(crate) counter: u64,
@@ -35,9 +40,11 @@ pub(crate) struct DiskRecord {
     pub(crate) peers: BTreeMap<NodeId, Sighting>,
     /// The starts of the latest terms with committed entries, in ascending order.
     pub(crate) term_starts: Vec<TermStart>,
-    /// The process that has stopped in order, until the next one runs. Earlier releases leave it out if there is none.
+    /// The process that has stopped in order, until the next one runs. Earlier releases leave it
+    /// out if there is none.
     pub(crate) stopped: Option<u64>,
-    /// Whether the directory is a copy that is not yet known to be current. It is stored as a [`Birth`].
+    /// Whether the directory is a copy that is not yet known to be current. It is stored as a
+    /// [`Birth`].
     #[serde(skip)]
     pub(crate) is_copy: bool,
 }
@@ -46,7 +53,8 @@ pub(crate) struct DiskRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Birth {
     Unknown,
-    /// Its birth time, in microseconds since 1970. Not every way of mounting a volume reports nanoseconds.
+    /// Its birth time, in microseconds since 1970. Not every way of mounting a volume reports
+    /// nanoseconds.
     At(u64),
     /// It was written in a copy. Recording the new birth time would let a restart end the wait.
     InCopy,
@@ -67,14 +75,16 @@ impl Birth {
     }
 }
 
-/// Where the committed entries of a term begin. All members agree on this unless the cluster has lost writes.
+/// Where the committed entries of a term begin. All members agree on this unless the cluster has
+/// lost writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TermStart {
     pub(crate) term: Term,
     /// The last entry before the term.
     pub(crate) previous: LogPosition,
-    /// The CRC-32 of the index and content of the term's first request, if this member has seen it. A leader adds a random seed to each
-    /// request, so two leaders of one term have different checksums.
+    /// The CRC-32 of the index and content of the term's first request, if this member has seen it.
+    /// A leader adds a random seed to each request, so two leaders of one term have different
+    /// checksums.
     pub(crate) first_request: Option<u32>,
 }
 
@@ -116,9 +126,11 @@ impl DiskRecord {
         Ok(DiskRecord::read_with_birth(dir)?.map(|(record, _)| record))
     }
 
-    /// Also returns whether the record must be written again, because it lacks the birth time that its file has now.
+    /// Also returns whether the record must be written again, because it lacks the birth time that
+    /// its file has now.
     pub(crate) fn read_with_birth(dir: &dyn Dir) -> Result<Option<(DiskRecord, bool)>, StoreError> {
-        // This comes first, because overlayfs copies a file of a lower layer when it is opened, and so gives it a new birth time.
+        // This comes first, because overlayfs copies a file of a lower layer when it is opened, and
+        // so gives it a new birth time.
         let actual = Birth::of(dir, NAME);
         let bytes = match dir.open(NAME).and_then(|file| read_part(file, 0, MAX_LEN)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -163,7 +175,8 @@ impl DiskRecord {
     }
 }
 
-/// For the simulator: whether the directory `peer` has stored a later counter of this node's disk than `copy` holds.
+/// For the simulator: whether the directory `peer` has stored a later counter of this node's disk
+/// than `copy` holds.
 pub fn has_seen_later_disk(peer: &dyn Dir, node: NodeId, copy: &dyn Dir) -> bool {
     let (Ok(Some(peer)), Ok(Some(copy))) = (DiskRecord::read(peer), DiskRecord::read(copy)) else {
         return false;
@@ -172,7 +185,8 @@ pub fn has_seen_later_disk(peer: &dyn Dir, node: NodeId, copy: &dyn Dir) -> bool
     seen.is_some_and(|seen| seen.disk == copy.disk && seen.counter > copy.counter)
 }
 
-/// For the simulator: the disk id and the counter that the content of a record has for its own disk, or else for that of a peer.
+/// For the simulator: the disk id and the counter that the content of a record has for its own
+/// disk, or else for that of a peer.
 pub fn stored_counter(record: &[u8], peer: Option<NodeId>) -> Option<(u64, u64)> {
     let (record, _) = DiskRecord::decode(record)?;
     match peer {

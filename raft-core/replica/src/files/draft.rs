@@ -1,4 +1,5 @@
-//! The temporary file of an image, which gets its final name only after it has been verified, because the next start would depend on it.
+//! The temporary file of an image, which gets its final name only after it has been verified,
+//! because the next start would depend on it.
 
 use std::io::{self, BufWriter, Read, Write};
 
@@ -14,7 +15,8 @@ struct Draft<'a> {
     written: Option<Writer>,
 }
 
-/// Stores a header and an image, and returns the file, which has yet to be synced. `limit` may restrict the space that it takes.
+/// Stores a header and an image, and returns the file, which has yet to be synced. `limit` may
+/// restrict the space that it takes.
 pub(super) fn store(
     dir: &dyn Dir,
     name: &str,

@@ -1,4 +1,5 @@
-//! The file `founding`, which holds the initial state of the cluster. Until the first snapshot, each start applies the log to that state.
+//! The file `founding`, which holds the initial state of the cluster. Until the first snapshot,
+//! each start applies the log to that state.
 
 use std::io::{self, BufReader, ErrorKind, Read};
 
@@ -11,7 +12,8 @@ use crate::medium::StoreImage;
 pub(crate) const NAME: &str = "founding";
 const TEMPORARY: &str = "founding.tmp";
 
-/// The file appears when its content is durable and reads back. Sync the directory before there is a log.
+/// The file appears when its content is durable and reads back. Sync the directory before there is
+/// a log.
 pub(crate) fn write(dir: &dyn Dir, image: StoreImage) -> io::Result<()> {
     let write = || {
         let writer = draft::store(dir, TEMPORARY, &[], image, &|file| file)?;

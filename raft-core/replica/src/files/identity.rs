@@ -2,7 +2,8 @@
 
 use raft_core::{Membership, NodeId};
 
-/// A node, its cluster and the cluster's members. State files and datagrams that name others are refused.
+/// A node, its cluster and the cluster's members. State files and datagrams that name others are
+/// refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub(crate) cluster: String,

@@ -1,7 +1,7 @@
 //! The file `last-state`, with a recent image of a small state. Its progress names the disk id.
 //!
-//! The snapshots and the log do not depend on it, so without it a start replays the log. A file with
-//! a wrong checksum is therefore ignored. An outdated one is still true of its entry.
+//! The snapshots and the log do not depend on it, so without it a start replays the log. A file
+//! with a wrong checksum is therefore ignored. An outdated one is still true of its entry.
 
 use std::io::{self, ErrorKind};
 
@@ -35,8 +35,8 @@ pub(crate) fn write_at_stop(dir: &dyn Dir, image: &[u8], floor: u64) -> io::Resu
     replace(dir, TEMPORARY_AT_STOP, image, floor, &|_| Ok(()))
 }
 
-/// Syncs the file, so that a power cut leaves either this state or the previous one. It gives up once
-/// the member `has_stopped`, because the stop stores a later state.
+/// Syncs the file, so that a power cut leaves either this state or the previous one. It gives up
+/// once the member `has_stopped`, because the stop stores a later state.
 pub(crate) fn write_while_running(
     dir: &dyn Dir,
     image: &[u8],

@@ -1,11 +1,12 @@
-//! The file `log-end`, a lower bound for the length of the log. Without it, a log that has lost its second half would pass for one with a
-//! torn last write.
+//! The file `log-end`, a lower bound for the length of the log. Without it, a log that has lost its
+//! second half would pass for one with a torn last write.
 //!
-//! It holds the number of a segment (8 bytes), a length of that segment (8), the term (8) and the index (8) of a committed entry, and their
-//! CRC-32 (4), little-endian. It is overwritten in place, which needs no free space. A missing or torn file is ignored.
+//! It holds the number of a segment (8 bytes), a length of that segment (8), the term (8) and the
+//! index (8) of a committed entry, and their CRC-32 (4), little-endian. It is overwritten in place,
+//! which needs no free space. A missing or torn file is ignored.
 //!
-//! The member writes it one second after a write to the log, and at shutdown. On a slow disk it does so less often. At its next start, it
-//! applies the log up to the committed entry.
+//! The member writes it one second after a write to the log, and at shutdown. On a slow disk it
+//! does so less often. At its next start, it applies the log up to the committed entry.
 
 use std::io::{self, ErrorKind};
 
@@ -55,7 +56,8 @@ pub(super) fn reset(dir: &dyn Dir) -> io::Result<()> {
 }
 
 impl LogEnd {
-    /// Records that the log is on stable storage up to here. On a full disk an earlier end may remain, which is still a lower bound.
+    /// Records that the log is on stable storage up to here. On a full disk an earlier end may
+    /// remain, which is still a lower bound.
     pub(super) fn record(
         &mut self,
         dir: &dyn Dir,

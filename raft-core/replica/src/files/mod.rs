@@ -1,8 +1,10 @@
-//! The data directory of a member: which files it holds, and in which order they are written and synced.
+//! The data directory of a member: which files it holds, and in which order they are written and
+//! synced.
 //!
-//! A process can be killed, or lose power, between any two file calls. So a file gets its final name only after its content is synced, and
-//! the member relies on it only after that name is synced too. The log is appended in place, and has its own [recovery](crate::log). Every
-//! file has checksums, and a damaged one is moved aside instead of deleted.
+//! A process can be killed, or lose power, between any two file calls. So a file gets its final
+//! name only after its content is synced, and the member relies on it only after that name is
+//! synced too. The log is appended in place, and has its own [recovery](crate::log). Every file has
+//! checksums, and a damaged one is moved aside instead of deleted.
 //!
 //! | name | content |
 //! |---|---|
@@ -19,8 +21,8 @@
 //!
 //! Files of other programs are left alone.
 //!
-//! The driver supplies the file calls as a [`Dir`]. The crate `raft-files` implements it for Unix and Windows, and [`check_dir`] tests
-//! your own.
+//! The driver supplies the file calls as a [`Dir`]. The crate `raft-files` implements it for Unix
+//! and Windows, and [`check_dir`] tests your own.
 
 pub(crate) mod aside;
 mod conformance;

@@ -1,7 +1,8 @@
 //! Tells a member's own files from those of other programs.
 //!
-//! A data directory may be shared, or be the wrong one, and `log/` and `snapshots/` are common names. So a member moves and deletes only files
-//! with names that it would have chosen itself. The content cannot decide that, because it may be damaged.
+//! A data directory may be shared, or be the wrong one, and `log/` and `snapshots/` are common
+//! names. So a member moves and deletes only files with names that it would have chosen itself. The
+//! content cannot decide that, because it may be damaged.
 
 use std::io;
 
@@ -26,7 +27,8 @@ pub(super) fn is_own(folder: &str, file: &str) -> bool {
     }
 }
 
-/// The paths of a member's own files in one of those folders. `prefix` is empty, or a folder in `aside/` with a final slash.
+/// The paths of a member's own files in one of those folders. `prefix` is empty, or a folder in
+/// `aside/` with a final slash.
 pub(crate) fn paths(dir: &dyn Dir, prefix: &str, folder: &str) -> io::Result<Vec<String>> {
     let path = format!("{prefix}{folder}");
     let files = dir.list(&path)?.into_iter();
@@ -34,8 +36,8 @@ pub(crate) fn paths(dir: &dyn Dir, prefix: &str, folder: &str) -> io::Result<Vec
     Ok(own.map(|file| format!("{path}/{file}")).collect())
 }
 
-/// A file of another program that has one of a member's names, such as `snapshots/2024-10`. It can be told from a damaged file only in a
-/// directory without any sign of a member.
+/// A file of another program that has one of a member's names, such as `snapshots/2024-10`. It can
+/// be told from a damaged file only in a directory without any sign of a member.
 pub(crate) fn foreign_namesake(dir: &dyn Dir) -> io::Result<Option<String>> {
     let mut names = dir.list("")?;
     let is_sign = |name: &String| name == state_file::NAME || name == log_end::NAME;

@@ -1,13 +1,15 @@
 //! Makes a quota or a lack of inodes look like a small disk.
 //!
-//! The disk-space policy plans with the free space, but a write can fail although the file system reports plenty.
-//! [`QuotaDir`] wraps the driver's directory, and takes the size of the log and the snapshots at such a failure as their *limit*. From
-//! then on it reports no more free space than that limit leaves. Each failure also releases the [spare files](super::spares), so that
-//! there is space for votes and deletions even then. On a disk that is visibly full, a write gets only as much of them as it needs,
-//! because the program that has filled the disk would take the rest.
+//! The disk-space policy plans with the free space, but a write can fail although the file system
+//! reports plenty. [`QuotaDir`] wraps the driver's directory, and takes the size of the log and the
+//! snapshots at such a failure as their *limit*. From then on it reports no more free space than
+//! that limit leaves. Each failure also releases the [spare files](super::spares), so that there is
+//! space for votes and deletions even then. On a disk that is visibly full, a write gets only as
+//! much of them as it needs, because the program that has filled the disk would take the rest.
 //!
-//! A [probe](QuotaDir::probe) finds a limit before the log reaches it, and notices when it has changed. The limit is only an
-//! estimate, and no write is refused here because of it. So the lanes may update it in any order.
+//! A [probe](QuotaDir::probe) finds a limit before the log reaches it, and notices when it has
+//! changed. The limit is only an estimate, and no write is refused here because of it. So the lanes
+//! may update it in any order.
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -28,7 +30,8 @@ const PROBE_STEPS: u64 = 64;
 /// The sizes that the policy gives to a [`QuotaDir`], in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Margins {
-    /// The spare files are filled while this much is free. A limit is forgotten once it has risen by this much.
+    /// The spare files are filled while this much is free. A limit is forgotten once it has risen
+    /// by this much.
     pub(crate) ample: u64,
     /// The total length of the spare files.
     pub(crate) spare: u64,
@@ -85,8 +88,9 @@ impl QuotaDir {
 
     /// Records that a probe could write `left` more bytes, but not another `step`.
     ///
-    /// A limit within that step stays, because the write that has found it is more exact. A higher one is outdated: a database that
-    /// shares the quota may have grown. With that limit, the member would accept entries that it can never write.
+    /// A limit within that step stays, because the write that has found it is more exact. A higher
+    /// one is outdated: a database that shares the quota may have grown. With that limit, the
+    /// member would accept entries that it can never write.
     fn correct_limit(&self, left: u64, step: u64) {
         let reached = self.used() + left;
         if !(reached..=reached + step).contains(&self.0.limit.load(Relaxed)) {
@@ -109,7 +113,8 @@ impl QuotaDir {
         released
     }
 
-    /// Handles a name that could not be created. Existing files may still grow, so deletions get the usual space.
+    /// Handles a name that could not be created. Existing files may still grow, so deletions get
+    /// the usual space.
     fn create_failed(&self, stock: &mut Stock<'_>, error: &io::Error) {
         if self.is_hidden(0) {
             self.lower_limit(self.0.margins.spare, error);
@@ -130,7 +135,8 @@ impl QuotaDir {
         Box::new(QuotaFile { dir, file })
     }
 
-    /// Sets space aside for the state file, and deletes the probe of a process that has crashed. The member can run without either.
+    /// Sets space aside for the state file, and deletes the probe of a process that has crashed.
+    /// The member can run without either.
     pub(crate) fn prepare(&self) {
         self.0.spares.delete_probe();
         let _ = self.0.spares.hold_vote();
@@ -151,7 +157,8 @@ impl QuotaDir {
         result
     }
 
-    /// Sets these bytes aside for deleting the log, unless space or inodes are already short. The member can run without them.
+    /// Sets these bytes aside for deleting the log, unless space or inodes are already short. The
+    /// member can run without them.
     pub(crate) fn hold_for_compaction(&self, bytes: u64) {
         let spares = &self.0.spares;
         let margins = self.0.margins;
@@ -165,7 +172,8 @@ impl QuotaDir {
         self.0.spares.release_compaction();
     }
 
-    /// Fills the spare files while space is ample. Otherwise keeps what is left of them, and refills them as space is freed.
+    /// Fills the spare files while space is ample. Otherwise keeps what is left of them, and
+    /// refills them as space is freed.
     pub(crate) fn restock(&self) {
         let spares = &self.0.spares;
         let margins = self.0.margins;
@@ -178,11 +186,12 @@ impl QuotaDir {
             Err(_) => return,
         };
         let free = self.0.dir.free().unwrap_or(0);
-        // Files that this process has only seen empty must not take the last free bytes. A program that takes all freed space at once may
-        // have emptied them, and would get those bytes too.
+        // Files that this process has only seen empty must not take the last free bytes. A program
+        // that takes all freed space at once may have emptied them, and would get those bytes too.
         let may_grow = stock.was_filled() || free / 2 >= margins.spare;
         if bytes < margins.spare && may_grow && spares.held().is_some() && !self.has_limit() {
-            // What a write has borrowed would go to another program once it is free again. Half leaves a margin for whole blocks.
+            // What a write has borrowed would go to another program once it is free again. Half
+            // leaves a margin for whole blocks.
             let more = (margins.spare - bytes).min(free / 2);
             if stock.hold(bytes + more).is_ok() {
                 return;
@@ -197,7 +206,8 @@ impl QuotaDir {
         }
     }
 
-    /// Tries whether more can be written: `bytes` if no limit is known, and otherwise enough to forget that limit.
+    /// Tries whether more can be written: `bytes` if no limit is known, and otherwise enough to
+    /// forget that limit.
     pub(crate) fn probe(&self, bytes: u64) -> io::Result<()> {
         let Shared { dir, spares, .. } = &*self.0;
         let margins = self.0.margins;
@@ -332,7 +342,8 @@ impl File for QuotaFile {
             };
             let stock = &mut spares.stock();
             if spares.held() != held {
-                // Another lane has resized the files meanwhile. Space that it has released must not be taken for the sign of a quota.
+                // Another lane has resized the files meanwhile. Space that it has released must not
+                // be taken for the sign of a quota.
                 continue;
             }
             let end = offset + bytes.len() as u64;
@@ -356,7 +367,8 @@ impl File for QuotaFile {
         self.file.truncate(length)
     }
 
-    /// A network file system may report a quota only now. A second sync would hide the loss of the bytes.
+    /// A network file system may report a quota only now. A second sync would hide the loss of the
+    /// bytes.
     fn sync(&self) -> io::Result<()> {
         self.file.sync().inspect_err(|error| {
             if is_full(error) {

@@ -1,4 +1,5 @@
-//! Snapshots on disk. Each is one file, which gets its final name only when it is complete and was checked.
+//! Snapshots on disk. Each is one file, which gets its final name only when it is complete and was
+//! checked.
 
 use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::sync::Arc;
@@ -39,7 +40,8 @@ pub(crate) struct Snapshot {
     /// The length of the file.
     #[serde(skip)]
     pub(crate) length: u64,
-    /// In a placeholder, whose image is empty: the leader's snapshot, for which the member has deleted its state.
+    /// In a placeholder, whose image is empty: the leader's snapshot, for which the member has
+    /// deleted its state.
     #[serde(skip)]
     pub(crate) awaits: Option<LogPosition>,
     #[serde(skip)]
@@ -52,7 +54,8 @@ pub(crate) enum Kind {
     /// In its image.
     #[default]
     Image,
-    /// In its image, which a database is writing for another member. The file is that of an [`Image`](Kind::Image).
+    /// In its image, which a database is writing for another member. The file is that of an
+    /// [`Image`](Kind::Image).
     Export,
     /// In the member's database, which was synced at this entry or a later one. The image is empty.
     Checkpoint,
@@ -93,7 +96,8 @@ fn name(LogPosition { term, index }: LogPosition, suffix: &str) -> String {
     format!("{FOLDER}/{index}-{term}{suffix}")
 }
 
-/// The inverse of [`name`], for a name within the folder. Another program's `snapshots/2024-01` is no snapshot.
+/// The inverse of [`name`], for a name within the folder. Another program's `snapshots/2024-01` is
+/// no snapshot.
 pub(super) fn position(file: &str, suffix: &str) -> Option<LogPosition> {
     let (index, term) = file.strip_suffix(suffix)?.split_once('-')?;
     let index = LogIndex(index.parse().ok()?);
@@ -134,7 +138,8 @@ impl Snapshots {
         Ok(self.open(&name(position, ""))?.0)
     }
 
-    /// Writes a snapshot to stable storage. After an error, for example on a full disk, no file is left.
+    /// Writes a snapshot to stable storage. After an error, for example on a full disk, no file is
+    /// left.
     pub(crate) fn write(
         &self,
         mut snapshot: Snapshot,
@@ -156,7 +161,8 @@ impl Snapshots {
         write().inspect_err(|_| drop(self.0.remove(&temporary)))
     }
 
-    /// Begins to receive a snapshot, or resumes after the valid part of an earlier attempt. Attempts at other snapshots are removed.
+    /// Begins to receive a snapshot, or resumes after the valid part of an earlier attempt.
+    /// Attempts at other snapshots are removed.
     pub(crate) fn receive(&self, position: LogPosition, floor: u64) -> io::Result<Incoming> {
         self.remove_received(Some(position))?;
         let name = name(position, RECEIVING_SUFFIX);
@@ -190,7 +196,8 @@ impl Snapshots {
         others.try_for_each(|other| self.0.remove(&name(other, RECEIVING_SUFFIX)))
     }
 
-    /// Removes the snapshots before `newest`, except those in use. The `damaged` ones are set aside.
+    /// Removes the snapshots before `newest`, except those in use. The `damaged` ones are set
+    /// aside.
     pub(crate) fn remove_before(
         &self,
         newest: LogPosition,
@@ -268,7 +275,8 @@ impl Snapshots {
         }
         self.0.rename(from, &name(position, ""))?;
         self.0.sync(FOLDER).inspect_err(|_| {
-            // The member does not know of this file, which would use up the space for its next snapshot.
+            // The member does not know of this file, which would use up the space for its next
+            // snapshot.
             if is_new {
                 let _ = self.0.remove(&name(position, ""));
             }
@@ -348,8 +356,8 @@ impl Incoming {
         self.writer.write_all(bytes)
     }
 
-    /// Checks the whole file, and makes it a snapshot. After an error the file is removed, and the transfer starts over. `joining` is this
-    /// node if it has no log yet.
+    /// Checks the whole file, and makes it a snapshot. After an error the file is removed, and the
+    /// transfer starts over. `joining` is this node if it has no log yet.
     pub(crate) fn finish(self, joining: Option<NodeId>) -> Result<Snapshot, StoreError> {
         let name = name(self.position, RECEIVING_SUFFIX);
         let path = self.snapshots.0.path(&name);
@@ -364,7 +372,8 @@ impl Incoming {
                     "it has another position".to_owned(),
                 ));
             }
-            // Refuse before the file becomes a snapshot, because a restart would then make the node vote.
+            // Refuse before the file becomes a snapshot, because a restart would then make the node
+            // vote.
             if let Some(id) = snapshot.members.voters().find(|id| Some(*id) == joining) {
                 return Err(StoreError::LostVoter(self.snapshots.0.path(""), id));
             }

@@ -1,10 +1,12 @@
 //! The folder `reserve/`, whose files only occupy space.
 //!
-//! Leaving space free is no protection against a limit that the member cannot see, or that it shares with other programs. So it holds
-//! some bytes and inodes in files, and gives them up when a write fails. No content is ever read, and any of the files may be missing.
+//! Leaving space free is no protection against a limit that the member cannot see, or that it
+//! shares with other programs. So it holds some bytes and inodes in files, and gives them up when a
+//! write fails. No content is ever read, and any of the files may be missing.
 //!
-//! All lanes share the files, and only the holder of a [`Stock`] resizes them. A lane that saw another one's change halfway would take the
-//! files for lost and delete them, or would take back the space that the other has just released.
+//! All lanes share the files, and only the holder of a [`Stock`] resizes them. A lane that saw
+//! another one's change halfway would take the files for lost and delete them, or would take back
+//! the space that the other has just released.
 #![allow(
     clippy::disallowed_types,
     reason = "the lanes share the files, and no decision of the member depends on their order"
@@ -19,13 +21,15 @@ use twox_hash::XxHash64;
 use super::dir::{Dir, File, length};
 
 const FOLDER: &str = "reserve";
-/// An inode each for a segment, a snapshot, and the temporary files of the state and of the disk record.
+/// An inode each for a segment, a snapshot, and the temporary files of the state and of the disk
+/// record.
 const SPARES: [&str; 4] = ["reserve/1", "reserve/2", "reserve/3", "reserve/4"];
 /// Released only for the state file, so that no other write can take its space.
 const VOTE: &str = "reserve/vote";
 /// It occupies a whole block, as the state file does.
 const VOTE_LEN: usize = 512;
-/// Released only in order to delete the log, so that a database cannot take the space that this needs.
+/// Released only in order to delete the log, so that a database cannot take the space that this
+/// needs.
 const COMPACTION: &str = "reserve/compaction";
 const PROBE: &str = "reserve/probe";
 const MISSING: u64 = u64::MAX;
@@ -34,7 +38,8 @@ const CHUNK: u64 = 1 << 16;
 #[derive(Debug)]
 pub(super) struct Spares {
     dir: Arc<dyn Dir>,
-    /// The total length of the [`SPARES`], or [`MISSING`]. Reading it never waits for a lane that resizes them.
+    /// The total length of the [`SPARES`], or [`MISSING`]. Reading it never waits for a lane that
+    /// resizes them.
     held: AtomicU64,
     /// Whether they have held any bytes in this process.
     was_filled: Mutex<bool>,
@@ -46,7 +51,8 @@ pub(super) struct Stock<'a> {
     was_filled: MutexGuard<'a, bool>,
 }
 
-/// Extends a file by writing, for a file system that cannot [allocate](File::allocate). The bytes do not compress.
+/// Extends a file by writing, for a file system that cannot [allocate](File::allocate). The bytes
+/// do not compress.
 fn fill(file: &dyn File, length: u64) -> io::Result<()> {
     let mut offset = file.length()?;
     while offset < length {
@@ -87,7 +93,8 @@ impl Spares {
         }
     }
 
-    /// The bytes that [`release`](Stock::release) would free. `None` if the files are not known to exist.
+    /// The bytes that [`release`](Stock::release) would free. `None` if the files are not known to
+    /// exist.
     pub(super) fn held(&self) -> Option<u64> {
         Some(self.held.load(Relaxed)).filter(|bytes| *bytes != MISSING)
     }
@@ -97,7 +104,8 @@ impl Spares {
         SPARES.iter().all(|name| self.dir.open(name).is_ok())
     }
 
-    /// The total length of the files that an earlier process has left, as far as [`hold`](Stock::hold) can keep it without growing one.
+    /// The total length of the files that an earlier process has left, as far as
+    /// [`hold`](Stock::hold) can keep it without growing one.
     pub(super) fn measure(&self) -> u64 {
         let lengths = SPARES.iter().map(|name| length(&*self.dir, name));
         lengths.min().unwrap_or(0) * SPARES.len() as u64

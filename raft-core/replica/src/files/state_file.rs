@@ -17,8 +17,8 @@ pub(super) const NAME: &str = "state";
 /// Earlier releases had random letters in place of `new`.
 const TEMPORARY: &str = ".state-new.tmp";
 
-/// The state file of a node. Nothing is written before [`accept`](StateFile::accept), so a start that is refused changes
-/// nothing.
+/// The state file of a node. Nothing is written before [`accept`](StateFile::accept), so a start
+/// that is refused changes nothing.
 #[derive(Debug)]
 pub struct StateFile {
     dir: Arc<dyn Dir>,
@@ -94,11 +94,13 @@ impl StateFile {
         }
     }
 
-    /// Reads the state, replaces its voters by those of `identity`, and raises the term by a million.
+    /// Reads the state, replaces its voters by those of `identity`, and raises the term by a
+    /// million.
     ///
     /// # Errors
     ///
-    /// As for [`open`](StateFile::open), and [`StoreError::SameVoters`] if there is nothing to replace.
+    /// As for [`open`](StateFile::open), and [`StoreError::SameVoters`] if there is nothing to
+    /// replace.
     pub fn replace_voters(dir: Arc<dyn Dir>, identity: Identity) -> Result<StateFile, StoreError> {
         let mut file = StateFile::with_any_voters(dir, identity)?;
         if file.has_same_voters() {
@@ -164,7 +166,8 @@ impl StateFile {
         }
     }
 
-    /// Brings the state to stable storage before the node acts on it, and removes half-written files.
+    /// Brings the state to stable storage before the node acts on it, and removes half-written
+    /// files.
     ///
     /// # Errors
     ///
@@ -179,7 +182,8 @@ impl StateFile {
         if self.has_changed || !self.has_same_voters() {
             return self.persist(&self.state());
         }
-        // The file may have been copied here, or the last writer was killed before it synced the name.
+        // The file may have been copied here, or the last writer was killed before it synced the
+        // name.
         let synced = self.dir.open(NAME).and_then(|file| file.sync());
         synced
             .and_then(|()| self.dir.sync(""))

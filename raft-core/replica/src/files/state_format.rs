@@ -20,8 +20,8 @@
 //! | … | the `DiskIdentity` of the disk, in postcard; version 3 ends before it |
 //! | 4 | CRC-32 (IEEE) of all preceding bytes |
 //!
-//! Every version begins with the first three fields and ends with the checksum. So a reader can tell a newer file from
-//! a damaged one.
+//! Every version begins with the first three fields and ends with the checksum. So a reader can
+//! tell a newer file from a damaged one.
 
 use std::path::Path;
 use std::time::Duration;

@@ -19,7 +19,8 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Adds an append and the contents of its entries. It may overwrite entries that were added earlier.
+    /// Adds an append and the contents of its entries. It may overwrite entries that were added
+    /// earlier.
     pub fn add(&mut self, append: &Append, contents: &[Option<impl AsRef<[u8]>>]) {
         if self.is_empty() || append.after < self.after {
             self.begin(append.after);

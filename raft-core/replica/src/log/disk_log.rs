@@ -1,4 +1,5 @@
-//! Writes the log to segment files. Files are changed in an order that leaves a readable log after a crash at any point.
+//! Writes the log to segment files. Files are changed in an order that leaves a readable log after
+//! a crash at any point.
 
 use std::io;
 
@@ -17,7 +18,8 @@ use super::segments::Segments;
 /// The default length at which a new segment is started.
 const DEFAULT_SEGMENT_LEN: u64 = 64 << 20;
 
-/// The storage for a log: one numbered file per segment. Every change must be durable when its call returns.
+/// The storage for a log: one numbered file per segment. Every change must be durable when its call
+/// returns.
 pub trait Files {
     /// Lists the numbers of the files in ascending order.
     ///
@@ -26,8 +28,8 @@ pub trait Files {
     /// Any I/O error.
     fn numbers(&mut self) -> io::Result<Vec<u64>>;
 
-    /// Reads a file as it is on disk. After a failed sync, the page cache can hold bytes that never reached the disk, so sync the file and
-    /// drop its cache before reading.
+    /// Reads a file as it is on disk. After a failed sync, the page cache can hold bytes that never
+    /// reached the disk, so sync the file and drop its cache before reading.
     ///
     /// # Errors
     ///
@@ -59,7 +61,8 @@ pub trait Files {
     ///
     /// # Errors
     ///
-    /// Any I/O error. After [`StorageFull`](io::ErrorKind::StorageFull), the file must be unchanged.
+    /// Any I/O error. After [`StorageFull`](io::ErrorKind::StorageFull), the file must be
+    /// unchanged.
     fn append(&mut self, number: u64, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
     /// Truncates a file to `length` bytes.
@@ -102,8 +105,9 @@ pub trait Files {
 
 /// The log of one node, open for writing.
 ///
-/// After an error, drop the log and open it again, because any part of the failed write may be on disk. The exception is a full disk
-/// ([`StorageFull`](io::ErrorKind::StorageFull)), which leaves the log unchanged, so the same call can be retried.
+/// After an error, drop the log and open it again, because any part of the failed write may be on
+/// disk. The exception is a full disk ([`StorageFull`](io::ErrorKind::StorageFull)), which leaves
+/// the log unchanged, so the same call can be retried.
 #[derive(Clone, Debug)]
 pub struct DiskLog<F> {
     files: F,
@@ -116,13 +120,14 @@ pub struct DiskLog<F> {
     extents: Extents,
     /// The length at which a new segment is started.
     limit: u64,
-    /// Whether the file of the next segment may already exist. It is chained to the current last frame, so no more records may be appended
-    /// to the current segment.
+    /// Whether the file of the next segment may already exist. It is chained to the current last
+    /// frame, so no more records may be appended to the current segment.
     has_successor: bool,
 }
 
 impl<F: Files> DiskLog<F> {
-    /// Creates an empty log. `initial_members` is `None` for a joining node, whose log begins with its first snapshot.
+    /// Creates an empty log. `initial_members` is `None` for a joining node, whose log begins with
+    /// its first snapshot.
     ///
     /// # Errors
     ///
@@ -156,7 +161,8 @@ impl<F: Files> DiskLog<F> {
         })
     }
 
-    /// Reads a log, and truncates a write that was torn by a crash. `command` converts the bytes of each command.
+    /// Reads a log, and truncates a write that was torn by a crash. `command` converts the bytes of
+    /// each command.
     ///
     /// # Errors
     ///
@@ -176,8 +182,8 @@ impl<F: Files> DiskLog<F> {
         Ok((log, entries.into_memory(), repairs.cut))
     }
 
-    /// Like [`open`](Self::open), but only returns the necessary repairs instead of making them. `snapshot` is called to find an intact
-    /// snapshot if entries are damaged.
+    /// Like [`open`](Self::open), but only returns the necessary repairs instead of making them.
+    /// `snapshot` is called to find an intact snapshot if entries are damaged.
     pub(crate) fn inspect<T>(
         mut files: F,
         cluster: &str,
@@ -204,7 +210,8 @@ impl<F: Files> DiskLog<F> {
         Ok((log, found.log, found.repairs))
     }
 
-    /// Makes the repairs that [`inspect`](Self::inspect) returned. The snapshot that they rely on must be durable.
+    /// Makes the repairs that [`inspect`](Self::inspect) returned. The snapshot that they rely on
+    /// must be durable.
     pub(crate) fn repair(&mut self, repairs: &Repairs) -> io::Result<()> {
         if let Some(cut) = repairs.cut {
             self.files.truncate(cut.segment, cut.offset)?;
@@ -222,7 +229,8 @@ impl<F: Files> DiskLog<F> {
         DiskLog { limit, ..self }
     }
 
-    /// The same log through another handle to its files. Use it only to read, and only while nothing writes.
+    /// The same log through another handle to its files. Use it only to read, and only while
+    /// nothing writes.
     pub(crate) fn reader(&self, files: F) -> Self {
         DiskLog {
             files,
@@ -251,7 +259,8 @@ impl<F: Files> DiskLog<F> {
         Ok(())
     }
 
-    /// Discards all entries, and restarts the log after a snapshot. The snapshot must already be durable.
+    /// Discards all entries, and restarts the log after a snapshot. The snapshot must already be
+    /// durable.
     ///
     /// # Errors
     ///
@@ -261,7 +270,8 @@ impl<F: Files> DiskLog<F> {
         self.remove_segments(position.index, usize::MAX).map(drop)
     }
 
-    /// Like [`install`](Self::install), but leaves the old files to [`remove_segments`](Self::remove_segments).
+    /// Like [`install`](Self::install), but leaves the old files to
+    /// [`remove_segments`](Self::remove_segments).
     pub(crate) fn record_installation(
         &mut self,
         position: LogPosition,
@@ -274,8 +284,9 @@ impl<F: Files> DiskLog<F> {
         Ok(())
     }
 
-    /// Compacts the log: deletes the entries up to and including `through`, which a durable snapshot must cover. `members` is the
-    /// configuration as of that entry. A segment file is removed once none of its entries is needed.
+    /// Compacts the log: deletes the entries up to and including `through`, which a durable
+    /// snapshot must cover. `members` is the configuration as of that entry. A segment file is
+    /// removed once none of its entries is needed.
     ///
     /// # Errors
     ///
@@ -285,7 +296,8 @@ impl<F: Files> DiskLog<F> {
         self.remove_segments(through.index, usize::MAX).map(drop)
     }
 
-    /// Like [`delete`](Self::delete), but leaves the old files to [`remove_segments`](Self::remove_segments).
+    /// Like [`delete`](Self::delete), but leaves the old files to
+    /// [`remove_segments`](Self::remove_segments).
     pub(crate) fn record_deletion(
         &mut self,
         through: LogPosition,
@@ -295,7 +307,8 @@ impl<F: Files> DiskLog<F> {
             .map(drop)
     }
 
-    /// Starts a new segment early, so that compacting up to `last`, the last entry, can remove the current one.
+    /// Starts a new segment early, so that compacting up to `last`, the last entry, can remove the
+    /// current one.
     pub(crate) fn end_segment(&mut self, last: Option<LogIndex>) -> io::Result<()> {
         self.begin_segment()?;
         last.into_iter().for_each(|last| self.segments.wrote(last));
@@ -347,21 +360,23 @@ impl<F: Files> DiskLog<F> {
         })
     }
 
-    /// Writes a [`mark`](Self::mark) that records the last index. If an earlier frame is later found damaged, recovery can then tell
-    /// whether a snapshot covers it.
+    /// Writes a [`mark`](Self::mark) that records the last index. If an earlier frame is later
+    /// found damaged, recovery can then tell whether a snapshot covers it.
     pub(crate) fn seal(&mut self) -> io::Result<()> {
         let mut batch = Batch::default();
         batch.begin(self.last);
         self.write(&mut batch)
     }
 
-    /// The number of the last segment and the offset at which its frames end. This pair only increases, even when entries are overwritten.
+    /// The number of the last segment and the offset at which its frames end. This pair only
+    /// increases, even when entries are overwritten.
     pub(crate) fn end(&self) -> (u64, u64) {
         (self.segments.last(), self.end.length)
     }
 
-    /// Writes an empty frame. Recovery truncates a corrupt last frame as a torn write, so this makes corruption of the last entries
-    /// detectable. Call it after a second without writes, and on shutdown.
+    /// Writes an empty frame. Recovery truncates a corrupt last frame as a torn write, so this
+    /// makes corruption of the last entries detectable. Call it after a second without writes, and
+    /// on shutdown.
     ///
     /// # Errors
     ///
@@ -404,7 +419,8 @@ impl<F: Files> DiskLog<F> {
         let (segment, begin) =
             Cursor::begin(Some(self.end), last + 1, salt, &self.cluster, self.node);
         self.files.create(last + 1, &segment)?;
-        // Write the end frame only after the next segment exists. Recovery treats an end frame without a successor as a lost file.
+        // Write the end frame only after the next segment exists. Recovery treats an end frame
+        // without a successor as a lost file.
         let mut frame = Frame::end();
         let (bytes, end) = self.end.finish_frame(&mut frame);
         self.files.append(last, self.end.length, bytes)?;
@@ -415,13 +431,15 @@ impl<F: Files> DiskLog<F> {
         Ok(())
     }
 
-    /// Removes up to `limit` files whose entries end at `through` or before. Returns whether more such files remain.
+    /// Removes up to `limit` files whose entries end at `through` or before. Returns whether more
+    /// such files remain.
     pub(crate) fn remove_segments(
         &mut self,
         through: LogIndex,
         mut limit: usize,
     ) -> io::Result<bool> {
-        // Remove the oldest first, because a crash must not leave a gap between segments, which recovery treats as damage.
+        // Remove the oldest first, because a crash must not leave a gap between segments, which
+        // recovery treats as damage.
         while let Some((number, is_damaged)) = self.segments.unneeded(through) {
             if limit == 0 {
                 return Ok(true);

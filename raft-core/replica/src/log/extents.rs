@@ -65,7 +65,8 @@ impl Extents {
             .drain(..self.0.partition_point(|extent| extent.segment <= number));
     }
 
-    /// The extent that holds an entry, and the last index in it that no later extent has overwritten.
+    /// The extent that holds an entry, and the last index in it that no later extent has
+    /// overwritten.
     pub(super) fn find(&self, index: LogIndex) -> Option<(Extent, LogIndex)> {
         let next = self.0.partition_point(|extent| extent.after < index);
         let last = self

@@ -6,7 +6,8 @@ use raft_core::{LogIndex, NodeId, Term};
 
 use super::frame::kind;
 
-/// For a record of entries, returns the index that precedes them and their bytes. Returns `None` for other kinds of record.
+/// For a record of entries, returns the index that precedes them and their bytes. Returns `None`
+/// for other kinds of record.
 pub(super) fn entries_in(record: &[u8]) -> Option<(LogIndex, Fields<'_>)> {
     let mut fields = Fields(record.strip_prefix(&[kind::ENTRIES])?);
     Some((LogIndex(fields.number()?), fields))

@@ -1,6 +1,8 @@
-//! A frame is the unit of writing. Its checksums distinguish a torn write, which is safe to truncate, from corruption, which is not.
+//! A frame is the unit of writing. Its checksums distinguish a torn write, which is safe to
+//! truncate, from corruption, which is not.
 //!
-//! Each header includes the checksum of the previous header, so that a missing frame or segment is detected.
+//! Each header includes the checksum of the previous header, so that a missing frame or segment is
+//! detected.
 
 use std::fmt;
 
@@ -21,7 +23,8 @@ pub(super) mod kind {
     pub(in super::super) const ADD_LEARNER: u8 = 2;
     pub(in super::super) const PROMOTE: u8 = 3;
     pub(in super::super) const REMOVE: u8 = 4;
-    /// Only the simulator of the core stores this kind. A member neither makes nor accepts a demotion.
+    /// Only the simulator of the core stores this kind. A member neither makes nor accepts a
+    /// demotion.
     pub(in super::super) const DEMOTE: u8 = 5;
 }
 
@@ -31,7 +34,8 @@ const MAGIC: &[u8; 8] = b"raftlog1";
 /// The length of a frame's header.
 const HEADER_LEN: usize = 24;
 
-/// A record, preceded by space for its frame header. The header depends on the frame's position, so it is filled in last.
+/// A record, preceded by space for its frame header. The header depends on the frame's position, so
+/// it is filled in last.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frame(Vec<u8>);
 
@@ -49,13 +53,14 @@ impl Frame {
         self.0.push(kind);
     }
 
-    /// Records that the entries up to `through` are deleted because a snapshot covers them. `members` is the configuration as of that
-    /// entry.
+    /// Records that the entries up to `through` are deleted because a snapshot covers them.
+    /// `members` is the configuration as of that entry.
     pub(super) fn deleted(through: LogPosition, members: &Membership) -> Self {
         Frame::base(kind::DELETED, through, Some(members))
     }
 
-    /// Records that the log restarts after a snapshot. `members` is `None` for a node that has yet to join a cluster.
+    /// Records that the log restarts after a snapshot. `members` is `None` for a node that has yet
+    /// to join a cluster.
     pub(super) fn installed(position: LogPosition, members: Option<&Membership>) -> Self {
         Frame::base(kind::INSTALLED, position, members)
     }
@@ -68,7 +73,8 @@ impl Frame {
         frame
     }
 
-    /// An empty frame. It proves that the previous frame was synced, so that corruption there is not mistaken for a torn write.
+    /// An empty frame. It proves that the previous frame was synced, so that corruption there is
+    /// not mistaken for a torn write.
     pub(super) fn mark() -> Self {
         Frame::new(kind::MARK)
     }
@@ -111,8 +117,9 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// Returns the initial bytes of a new segment, and the position after them. `before` is the end of the previous segment. `salt` must be
-    /// random; otherwise a command that contains log frames could be mistaken for real frames during recovery.
+    /// Returns the initial bytes of a new segment, and the position after them. `before` is the end
+    /// of the previous segment. `salt` must be random; otherwise a command that contains log frames
+    /// could be mistaken for real frames during recovery.
     pub(super) fn begin(
         before: Option<Cursor>,
         number: u64,
@@ -148,13 +155,14 @@ impl Cursor {
         })
     }
 
-    /// Finds the first intact frame in a segment whose start is damaged. The salt is stored both in the segment header and in the first
-    /// frame, so either copy may have survived.
+    /// Finds the first intact frame in a segment whose start is damaged. The salt is stored both in
+    /// the segment header and in the first frame, so either copy may have survived.
     pub(super) fn after_damaged_beginning(segment: &[u8]) -> Option<Cursor> {
         let first = MAGIC.len() + 4;
         [MAGIC.len(), first].into_iter().find_map(|at| {
             let salt = u32::from_le_bytes(*segment.get(at..)?.first_chunk()?);
-            // Reject a salt of zero: damage often leaves zeros, and a client could forge frames with that salt.
+            // Reject a salt of zero: damage often leaves zeros, and a client could forge frames
+            // with that salt.
             let begin = Cursor {
                 salt,
                 last: 0,
@@ -164,7 +172,8 @@ impl Cursor {
         })
     }
 
-    /// Finds the first valid header in `rest`, the bytes from this position on, skipping the first `from` bytes.
+    /// Finds the first valid header in `rest`, the bytes from this position on, skipping the first
+    /// `from` bytes.
     fn search(&self, rest: &[u8], from: usize) -> Option<Cursor> {
         if is_zeros(rest.get(from..)?) {
             return None;
@@ -180,8 +189,8 @@ impl Cursor {
         })
     }
 
-    /// Fills in the frame's header for this position. Returns the frame's bytes, and the position after it, which the caller adopts once
-    /// the write has succeeded.
+    /// Fills in the frame's header for this position. Returns the frame's bytes, and the position
+    /// after it, which the caller adopts once the write has succeeded.
     pub(super) fn finish_frame<'a>(&self, frame: &'a mut Frame) -> (&'a [u8], Cursor) {
         let (header, record) = frame.0.split_at_mut(HEADER_LEN);
         let length = record.len() as u64;
@@ -207,7 +216,8 @@ impl Cursor {
     /// Like `read`, but `rest` starts at this position instead of at the start of the segment.
     pub(super) fn read_first<'a>(&self, rest: &'a [u8]) -> Result<(&'a [u8], Cursor), Broken> {
         let Some(header) = Header::read(self.salt, self.length, rest) else {
-            // A later frame would prove that this one was synced, and is therefore corrupt rather than torn.
+            // A later frame would prove that this one was synced, and is therefore corrupt rather
+            // than torn.
             let next = self.search(rest, 1);
             return Err(Broken {
                 is_last: next.is_none(),

@@ -14,13 +14,15 @@ pub struct MemoryFiles {
     pub is_full: bool,
     /// The salt for the next segment.
     pub salt: u32,
-    /// The last file that was appended to, and its durable length. Cleared by [`synced`](MemoryFiles::synced).
+    /// The last file that was appended to, and its durable length. Cleared by
+    /// [`synced`](MemoryFiles::synced).
     unsynced: Option<(u64, u64)>,
 }
 
 impl MemoryFiles {
-    /// Marks all [appended](Files::append) bytes as durable. A simulation calls this once the sync's simulated duration has passed, and
-    /// until then holds back everything that depends on the sync.
+    /// Marks all [appended](Files::append) bytes as durable. A simulation calls this once the
+    /// sync's simulated duration has passed, and until then holds back everything that depends on
+    /// the sync.
     pub fn synced(&mut self) {
         self.unsynced = None;
     }
@@ -76,7 +78,8 @@ impl Files for MemoryFiles {
     fn append(&mut self, number: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.check_free_space()?;
         self.file(number)?.extend(bytes);
-        // Keep the earliest unsynced offset, because a disk that ignores syncs may lose several writes.
+        // Keep the earliest unsynced offset, because a disk that ignores syncs may lose several
+        // writes.
         let earlier = self.unsynced.filter(|(file, _)| *file == number);
         self.unsynced = earlier.or(Some((number, offset)));
         Ok(())

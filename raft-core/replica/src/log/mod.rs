@@ -1,11 +1,14 @@
-//! The on-disk format of the Raft log, and its crash recovery. This module performs no I/O itself; it uses the [`Files`] trait.
+//! The on-disk format of the Raft log, and its crash recovery. This module performs no I/O itself;
+//! it uses the [`Files`] trait.
 //!
-//! The log is a sequence of *segments*. Each segment is a file that holds a sequence of *frames*. Each frame is synced before the next is
-//! written, so a crash can tear only the last frame, and opening the log truncates it.
+//! The log is a sequence of *segments*. Each segment is a file that holds a sequence of *frames*.
+//! Each frame is synced before the next is written, so a crash can tear only the last frame, and
+//! opening the log truncates it.
 //!
-//! Anything else that is missing or modified is reported as [`Damage`], and the log does not open, because a node that forgets an entry it
-//! has acknowledged can make the cluster lose a committed entry. The one exception is that a [member](crate::member) tolerates damage to
-//! frames whose entries are all covered by its snapshot.
+//! Anything else that is missing or modified is reported as [`Damage`], and the log does not open,
+//! because a node that forgets an entry it has acknowledged can make the cluster lose a committed
+//! entry. The one exception is that a [member](crate::member) tolerates damage to frames whose
+//! entries are all covered by its snapshot.
 //!
 //! Numbers are little-endian.
 //!
@@ -41,7 +44,8 @@
 //! | 1 | a length (8) and a command of this length |
 //! | 2, 3, 4 | the id (8) of a node that is added as a learner, promoted or removed, respectively |
 //!
-//! A configuration is encoded in MessagePack. It is nil for a node that has not joined its cluster yet.
+//! A configuration is encoded in MessagePack. It is nil for a node that has not joined its cluster
+//! yet.
 
 mod batch;
 mod disk_log;

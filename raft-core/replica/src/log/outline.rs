@@ -1,5 +1,5 @@
-//! A run-length encoded view of the log: terms and membership changes, but few or no commands. It lets a node start without allocating
-//! memory for every entry.
+//! A run-length encoded view of the log: terms and membership changes, but few or no commands. It
+//! lets a node start without allocating memory for every entry.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,8 @@ use raft_core::engine::{Entry, MemoryLog};
 use raft_core::log::{Append, Entries, LogError, StoredLog};
 use raft_core::{LogIndex, LogPosition, Membership, Term};
 
-/// Consecutive entries. Neighbours that have the same term and carry neither a command nor a change are merged into one run.
+/// Consecutive entries. Neighbours that have the same term and carry neither a command nor a change
+/// are merged into one run.
 #[derive(Debug)]
 pub(super) struct Runs<T> {
     /// The index that precedes the first entry.
@@ -50,7 +51,8 @@ impl<T> Runs<T> {
         Some(())
     }
 
-    /// Deletes all entries after the index `after`. Returns `None` if the entries end before that index.
+    /// Deletes all entries after the index `after`. Returns `None` if the entries end before that
+    /// index.
     pub(super) fn cut(&mut self, after: LogIndex) -> Option<()> {
         if after <= self.after {
             *self = Runs::after(after);
@@ -69,11 +71,13 @@ impl<T> Runs<T> {
         self.after = self.after.max(through);
     }
 
-    /// Whether these entries continue the log after a snapshot, rather than belonging to a conflicting log that the snapshot replaces.
+    /// Whether these entries continue the log after a snapshot, rather than belonging to a
+    /// conflicting log that the snapshot replaces.
     ///
-    /// The term of the entry at the snapshot's index may be unknown, and then only the next entry's term is checked. That is safe: if the
-    /// unknown term differs although the next term is not lower, a still later leader committed the snapshot. These entries then cannot win
-    /// an election, and any leader overwrites them.
+    /// The term of the entry at the snapshot's index may be unknown, and then only the next entry's
+    /// term is checked. That is safe: if the unknown term differs although the next term is not
+    /// lower, a still later leader committed the snapshot. These entries then cannot win an
+    /// election, and any leader overwrites them.
     pub(super) fn continue_after(&self, snapshot: LogPosition) -> bool {
         let next = self.term_at(LogIndex(snapshot.index.0.saturating_add(1)));
         next >= Some(snapshot.term)

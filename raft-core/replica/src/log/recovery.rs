@@ -1,7 +1,8 @@
 //! Rebuilds the log from its segments after a restart.
 //!
-//! A damaged frame may have overwritten any earlier entry, so all entries before it are discarded, and reading resumes at the next intact
-//! frame. The log is still usable if the remaining frames contain every entry after a snapshot.
+//! A damaged frame may have overwritten any earlier entry, so all entries before it are discarded,
+//! and reading resumes at the next intact frame. The log is still usable if the remaining frames
+//! contain every entry after a snapshot.
 
 use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
 
@@ -49,7 +50,8 @@ pub(super) struct Recovered<T> {
     pub(super) repairs: Repairs,
 }
 
-/// The tail that was truncated when a log was opened: a torn write, or preallocated zeros. It was never acknowledged.
+/// The tail that was truncated when a log was opened: a torn write, or preallocated zeros. It was
+/// never acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {
     /// The number of the segment.
@@ -189,7 +191,8 @@ impl<'a, T> Recovery<'a, T> {
                             end: next.length,
                         });
                     }
-                    // A crash can prevent the end frame from being written, so the next segment is chained to the frame before it.
+                    // A crash can prevent the end frame from being written, so the next segment is
+                    // chained to the frame before it.
                     let last = if self.continues { end.last } else { next.last };
                     end = Cursor { last, ..next };
                 }
@@ -239,7 +242,8 @@ impl<'a, T> Recovery<'a, T> {
         Some(())
     }
 
-    /// Returns the recovered log. `snapshot` is called to find an intact snapshot if the first entries are lost.
+    /// Returns the recovered log. `snapshot` is called to find an intact snapshot if the first
+    /// entries are lost.
     pub(super) fn finish(
         mut self,
         snapshot: impl FnOnce() -> Option<(LogPosition, Membership)>,
@@ -260,7 +264,8 @@ impl<'a, T> Recovery<'a, T> {
         let log = match self.take_complete() {
             Some(log) => log,
             None => {
-                // The first frames of segment 1 were created atomically with the file, so a tear there is really corruption.
+                // The first frames of segment 1 were created atomically with the file, so a tear
+                // there is really corruption.
                 let cause = self
                     .skipped
                     .take()

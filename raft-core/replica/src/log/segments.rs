@@ -35,7 +35,8 @@ impl Segments {
         }
     }
 
-    /// Records that the last segment holds entries after the index `after`, which overwrite any earlier ones.
+    /// Records that the last segment holds entries after the index `after`, which overwrite any
+    /// earlier ones.
     pub(super) fn wrote(&mut self, after: LogIndex) {
         if let Some(last) = self.0.back_mut() {
             last.first = last.first.min(LogIndex(after.0.saturating_add(1)));
@@ -63,7 +64,8 @@ impl Segments {
         self.0.iter().map(|segment| segment.length).sum()
     }
 
-    /// If the first segment holds no live entry after `through`, returns its number and whether it is damaged.
+    /// If the first segment holds no live entry after `through`, returns its number and whether it
+    /// is damaged.
     pub(super) fn unneeded(&self, through: LogIndex) -> Option<(u64, bool)> {
         let mut later = self.0.iter().skip(1);
         let suffices = later.any(|segment| segment.first.0 <= through.0.saturating_add(1));

@@ -4,7 +4,8 @@ use std::fmt;
 
 use raft_core::{Membership, NodeId};
 
-/// Why a membership change has failed. Steps that it has already taken remain, and leave the cluster safe.
+/// Why a membership change has failed. Steps that it has already taken remain, and leave the
+/// cluster safe.
 ///
 /// Repeating a call resumes its change. Whether that helps depends on the error:
 ///
@@ -44,7 +45,8 @@ pub enum ChangeError {
          because the cluster may need them"
     )]
     IsVoter(NodeId),
-    /// This node uses [`Start::Auto`](super::Start::Auto), and its peers would no longer be a majority of the voters.
+    /// This node uses [`Start::Auto`](super::Start::Auto), and its peers would no longer be a
+    /// majority of the voters.
     #[error(
         "node {0} runs with Start::Auto, and its peers would no longer be a majority of the voters, so they could bootstrap a \
          second cluster: list all present and future voters there first"
@@ -66,7 +68,8 @@ pub enum ChangeError {
     /// The change was refused for another reason, which the text names.
     #[error("{0}")]
     Refused(String),
-    /// The change was still waiting for this when the caller's time was up. Repeat the call to resume it.
+    /// The change was still waiting for this when the caller's time was up. Repeat the call to
+    /// resume it.
     #[error("the change is not done yet: {0}")]
     TimedOut(String),
     /// The node that was asked only takes part in elections.

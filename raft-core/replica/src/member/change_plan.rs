@@ -1,8 +1,9 @@
 //! Decides which goals make up a membership change, and when it has ended.
 //!
-//! A leader takes one step for each request, and remembers nothing in between. So the progress is a value: a member takes one step of a
-//! plan, and returns the rest to its driver, which only supplies the time. Every goal is idempotent, so a new plan on any member resumes
-//! one that was interrupted.
+//! A leader takes one step for each request, and remembers nothing in between. So the progress is a
+//! value: a member takes one step of a plan, and returns the rest to its driver, which only
+//! supplies the time. Every goal is idempotent, so a new plan on any member resumes one that was
+//! interrupted.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,9 +17,11 @@ use super::wire::goal::{MemberChange, Step};
 
 /// The remaining parts of a membership change.
 ///
-/// Until it [is done](ChangePlan::is_done), periodically pass it to a member as [`Admin::Change`](super::Admin::Change).
+/// Until it [is done](ChangePlan::is_done), periodically pass it to a member as
+/// [`Admin::Change`](super::Admin::Change).
 ///
-/// A client of the control socket sends it to a node that may run another release. A node rejects a plan that it cannot read completely.
+/// A client of the control socket sends it to a node that may run another release. A node rejects a
+/// plan that it cannot read completely.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChangePlan {
@@ -64,12 +67,14 @@ impl ChangePlan {
         ChangePlan::of([MemberChange::Promote(id)])
     }
 
-    /// Removes a member. It checks the id first, because the removal of a mistyped one would succeed.
+    /// Removes a member. It checks the id first, because the removal of a mistyped one would
+    /// succeed.
     pub fn remove(id: NodeId) -> ChangePlan {
         ChangePlan::of([MemberChange::Known(id), MemberChange::Remove(id)])
     }
 
-    /// Adds `new`, and then removes `old`. In this order, the cluster never has fewer working voters than before.
+    /// Adds `new`, and then removes `old`. In this order, the cluster never has fewer working
+    /// voters than before.
     pub fn replace(old: NodeId, new: NodeId, address: String) -> ChangePlan {
         ChangePlan {
             succession: Some((old, new)),
@@ -101,8 +106,8 @@ impl ChangePlan {
         &self.waits_for
     }
 
-    /// The goal for the member `own`, which has the status `log`. `None` if the plan is done or has to wait. `responds` tells whether another
-    /// node responds to that member now.
+    /// The goal for the member `own`, which has the status `log`. `None` if the plan is done or has
+    /// to wait. `responds` tells whether another node responds to that member now.
     pub(super) fn goal(
         &mut self,
         own: NodeId,
@@ -111,7 +116,8 @@ impl ChangePlan {
     ) -> Result<Option<MemberChange>, ChangeError> {
         self.reached = None;
         let goal = self.first_goal(own, log)?;
-        // For a while after a read replica has stopped, the leader still takes it for caught up. As a voter, it would use up a tolerated failure.
+        // For a while after a read replica has stopped, the leader still takes it for caught up. As
+        // a voter, it would use up a tolerated failure.
         if let (Some(MemberChange::Promote(id)), Some(log)) = (&goal, log)
             && log
                 .members
@@ -133,7 +139,8 @@ impl ChangePlan {
     ) -> Result<Option<MemberChange>, ChangeError> {
         let log = log.ok_or(ChangeError::NoLog)?;
         if log.removed {
-            // The leader no longer responds to this member. But it learns of its removal only when that is committed.
+            // The leader no longer responds to this member. But it learns of its removal only when
+            // that is committed.
             self.goals.retain(|change| {
                 ![MemberChange::Known(own), MemberChange::Remove(own)].contains(change)
             });
@@ -150,7 +157,8 @@ impl ChangePlan {
         };
         let find = |id| log.members.iter().find(|status| status.id == id);
         match self.goals.front() {
-            // The addition would find the id in place, and the removal would leave the cluster without the node.
+            // The addition would find the id in place, and the removal would leave the cluster
+            // without the node.
             Some(MemberChange::Add(..)) if new == old => {
                 let highest = log
                     .members
@@ -167,8 +175,9 @@ impl ChangePlan {
             {
                 self.goals[0] = MemberChange::AddLearner(new, address.clone());
             }
-            // A member that lagged has caught up with the addition by now, so it knows the role of the old node. With automatic scaling,
-            // the successor of a permanent voter would otherwise be an extra node.
+            // A member that lagged has caught up with the addition by now, so it knows the role of
+            // the old node. With automatic scaling, the successor of a permanent voter would
+            // otherwise be an extra node.
             Some(MemberChange::Remove(_)) => {
                 self.succession = None;
                 if find(old).map_or(log.missing.contains(&old), |status| {

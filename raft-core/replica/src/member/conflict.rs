@@ -60,7 +60,8 @@ pub enum Conflict {
         "the node has not taken part in its cluster yet, so it has no term to raise: start it after the others"
     )]
     NoTermToRaise,
-    /// No member has used the directory, and this file of another program has a name that a member needs.
+    /// No member has used the directory, and this file of another program has a name that a member
+    /// needs.
     #[error(
         "the data directory holds a file that no node has written, so choose an empty directory, or move this file away: {0}"
     )]

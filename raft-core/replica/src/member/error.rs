@@ -56,18 +56,21 @@ pub enum Failure {
     /// The state machine would lose data of the snapshot that the member has received.
     #[error(transparent)]
     DataLoss(#[from] DataLoss),
-    /// The data directory must not be used any more: for example, it is an old copy, its log is damaged, or the cluster has replaced it.
+    /// The data directory must not be used any more: for example, it is an old copy, its log is
+    /// damaged, or the cluster has replaced it.
     #[error(transparent)]
     Lost(StoreError),
     /// A committed entry cannot be applied.
     #[error(transparent)]
     Apply(ApplyError),
-    /// A bug in this crate was about to corrupt the log or the vote. The write was not made, so the files are intact.
+    /// A bug in this crate was about to corrupt the log or the vote. The write was not made, so the
+    /// files are intact.
     #[error("{0}: it has stopped before the write, so restart it, and please report this bug")]
     Violation(#[from] Violation),
 }
 
-/// This release of the application would drop or change stored values. The file that holds them is unchanged.
+/// This release of the application would drop or change stored values. The file that holds them is
+/// unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{}: this release would lose the stored values of {}: go back to the release that wrote them, or keep the stored name with \

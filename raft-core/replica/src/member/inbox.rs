@@ -1,4 +1,5 @@
-//! The inputs that a member has not processed yet. Input from the network is bounded, so that a flood cannot exhaust the memory.
+//! The inputs that a member has not processed yet. Input from the network is bounded, so that a
+//! flood cannot exhaust the memory.
 
 use std::collections::VecDeque;
 

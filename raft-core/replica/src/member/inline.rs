@@ -22,37 +22,47 @@ use crate::files::Dir;
 use crate::numbered::Numbered;
 use crate::{Caller, CommandError, Prepared, Refusal, StateMachine, Storage, Ticket};
 
-/// A member with its files, its state machine and its caller. The driver only moves packets and supplies the time.
+/// A member with its files, its state machine and its caller. The driver only moves packets and
+/// supplies the time.
 ///
-/// Each job runs at once, so a long one delays heartbeats. [Split off](Inline::split_off) [`Lane::Image`] for a large state, and
-/// [`Lane::Log`] for a slow disk.
+/// Each job runs at once, so a long one delays heartbeats. [Split off](Inline::split_off)
+/// [`Lane::Image`] for a large state, and [`Lane::Log`] for a slow disk.
 ///
 /// # Rules for the transport
 ///
-/// A packet travels as [`to_bytes`](super::Packet::to_bytes) on its [`channel`](super::Packet::channel), and
-/// [`Packet::from_bytes`](super::Packet::from_bytes) reads it. `raft-net` implements these rules for UDP and TCP.
+/// A packet travels as [`to_bytes`](super::Packet::to_bytes) on its
+/// [`channel`](super::Packet::channel), and [`Packet::from_bytes`](super::Packet::from_bytes) reads
+/// it. `raft-net` implements these rules for UDP and TCP.
 ///
 /// 1. Authenticate both ends, because the member trusts `from`.
-/// 2. Never queue [`Channel::Datagram`](super::Channel::Datagram) packets behind the other channels. Datagrams may be lost. The other two
-///    channels are *streams*, and each must keep its order.
-/// 3. Respond to [`LinkOrder::Connect`](super::LinkOrder::Connect) with [`LinkEvent::Room`](super::LinkEvent::Room) (send credit) once the
-///    earlier packets have been sent.
-/// 4. Report [`LinkEvent::Broken`](super::LinkEvent::Broken) whenever a stream may have lost a packet, including when it cannot connect.
-///    Pause for about 50 ms before that, because the member may retry at once.
-/// 5. **Time out dead streams.** A partition can kill a connection without any error, while writes to it still succeed. If the peer has
-///    acknowledged nothing for several election timeouts, close the stream and report `Broken`.
-/// 6. **On [`LinkOrder::Reset`](super::LinkOrder::Reset), close the streams to that peer**, and drop their queued packets. The next packet
-///    opens a new connection.
-/// 7. Carry packets of up to [`Limits::largest_packet`](super::Limits::largest_packet), which is 5 MiB + 64 KiB by default. Datagrams have
-///    at most 4 KiB and one byte. If a packet is too large, report `Broken`. The member then retries once per election timeout, and its
-///    status says `cannot_commit`.
+/// 2. Never queue [`Channel::Datagram`](super::Channel::Datagram) packets behind the other
+///    channels. Datagrams may be lost. The other two channels are *streams*, and each must keep its
+///    order.
+/// 3. Respond to [`LinkOrder::Connect`](super::LinkOrder::Connect) with
+///    [`LinkEvent::Room`](super::LinkEvent::Room) (send credit) once the earlier packets have been
+///    sent.
+/// 4. Report [`LinkEvent::Broken`](super::LinkEvent::Broken) whenever a stream may have lost a
+///    packet, including when it cannot connect. Pause for about 50 ms before that, because the
+///    member may retry at once.
+/// 5. **Time out dead streams.** A partition can kill a connection without any error, while writes
+///    to it still succeed. If the peer has acknowledged nothing for several election timeouts,
+///    close the stream and report `Broken`.
+/// 6. **On [`LinkOrder::Reset`](super::LinkOrder::Reset), close the streams to that peer**, and
+///    drop their queued packets. The next packet opens a new connection.
+/// 7. Carry packets of up to [`Limits::largest_packet`](super::Limits::largest_packet), which is
+///    5 MiB + 64 KiB by default. Datagrams have at most 4 KiB and one byte. If a packet is too
+///    large, report `Broken`. The member then retries once per election timeout, and its status
+///    says `cannot_commit`.
 /// 8. Stop reading a channel while [`Member::takes`] is false for it, which applies backpressure.
-/// 9. Report [`LinkEvent::Receiving`](super::LinkEvent::Receiving) while a large packet arrives, so that a slow link does not cause an
-///    election.
-/// 10. If members can be added, take the addresses from [`LinkOrder::Peers`](super::LinkOrder::Peers). Report a packet from any other node
-///     as [`LinkEvent::Called`](super::LinkEvent::Called), because that node may have been added while this member was down.
+/// 9. Report [`LinkEvent::Receiving`](super::LinkEvent::Receiving) while a large packet arrives, so
+///    that a slow link does not cause an election.
+/// 10. If members can be added, take the addresses from
+///     [`LinkOrder::Peers`](super::LinkOrder::Peers). Report a packet from any other node as
+///     [`LinkEvent::Called`](super::LinkEvent::Called), because that node may have been added while
+///     this member was down.
 ///
-/// A transport may also [follow a peer that has moved](super::Peer::may_move), and [stop a former cluster](super::Peer::recovery).
+/// A transport may also [follow a peer that has moved](super::Peer::may_move), and [stop a former
+/// cluster](super::Peer::recovery).
 pub struct Inline<S: StateMachine> {
     member: Member,
     disk: Disk,
@@ -96,7 +106,8 @@ impl<S: Storage> Inline<S> {
         Inline::new(open(settings, dir, state, rng, now)?)
     }
 
-    /// Starts a member from its parts, such as those of [`open_with_backup`](super::open_with_backup).
+    /// Starts a member from its parts, such as those of
+    /// [`open_with_backup`](super::open_with_backup).
     ///
     /// # Errors
     ///
@@ -126,13 +137,15 @@ impl<S: Storage> Inline<S> {
         })
     }
 
-    /// From now on the jobs of this lane are an [`Output::Run`]. Give them to [`run`](Inline::run) later, in order.
+    /// From now on the jobs of this lane are an [`Output::Run`]. Give them to [`run`](Inline::run)
+    /// later, in order.
     pub fn defer(&mut self, lane: Lane) {
         self.deferred.insert(lane);
     }
 
-    /// As [`defer`](Inline::defer), for another thread that runs the jobs on the returned disk. Give each result back as [`Input::Done`].
-    /// The jobs of [`Lane::Apply`] cannot move to another thread this way: use the [`Parts`] for that.
+    /// As [`defer`](Inline::defer), for another thread that runs the jobs on the returned disk.
+    /// Give each result back as [`Input::Done`]. The jobs of [`Lane::Apply`] cannot move to another
+    /// thread this way: use the [`Parts`] for that.
     #[must_use]
     pub fn split_off(&mut self, lane: Lane) -> Disk {
         self.defer(lane);
@@ -144,8 +157,9 @@ impl<S: Storage> Inline<S> {
         self.member.handle(input);
     }
 
-    /// As [`Member::next`], without the outputs that the parts handle among themselves. At [`Output::Wait`] and [`Output::Stop`], check for
-    /// [results](Inline::next_answer) and [reads](Inline::read).
+    /// As [`Member::next`], without the outputs that the parts handle among themselves. At
+    /// [`Output::Wait`] and [`Output::Stop`], check for [results](Inline::next_answer) and
+    /// [reads](Inline::read).
     pub fn next(&mut self, now: impl Fn() -> Duration) -> Output {
         loop {
             match self.member.next(&now) {
@@ -182,8 +196,8 @@ impl<S: Storage> Inline<S> {
         }
     }
 
-    /// Runs a job of a [deferred](Inline::defer) lane. Returns the outcomes of the entries that it has applied, for a driver whose clients
-    /// have [sessions](crate::Session) of their own.
+    /// Runs a job of a [deferred](Inline::defer) lane. Returns the outcomes of the entries that it
+    /// has applied, for a driver whose clients have [sessions](crate::Session) of their own.
     pub fn run(&mut self, job: Job) -> Vec<crate::Outcome<S::Answer>> {
         if job.lane() != Lane::Apply {
             self.member.handle(Input::Done(self.disk.run(job)));
@@ -202,7 +216,8 @@ impl<S: Storage> Inline<S> {
         outcomes.list
     }
 
-    /// Applies a command exactly once on all members. It is retried without a time limit until it has a [result](Inline::next_answer).
+    /// Applies a command exactly once on all members. It is retried without a time limit until it
+    /// has a [result](Inline::next_answer).
     ///
     /// # Errors
     ///
@@ -249,7 +264,8 @@ impl<S: Storage> Inline<S> {
 
     /// Begins a linearizable [read](Inline::read). A read that is given up costs nothing.
     ///
-    /// `now` must be a fresh reading of the clock of [`next`](Inline::next), because it decides whether the lease still holds.
+    /// `now` must be a fresh reading of the clock of [`next`](Inline::next), because it decides
+    /// whether the lease still holds.
     pub fn begin_read(&mut self, now: Duration) -> Token {
         let (token, input) = self
             .reads
@@ -260,14 +276,16 @@ impl<S: Storage> Inline<S> {
         token
     }
 
-    /// Whether a linearizable read may proceed at once, because this member holds the lease and has applied every committed entry.
+    /// Whether a linearizable read may proceed at once, because this member holds the lease and has
+    /// applied every committed entry.
     pub fn is_latest(&self, now: Duration) -> bool {
         self.reads
             .is_latest(self.member.view(), self.member.time_for_lease(now))
     }
 
-    /// The state, once it includes every command that was acknowledged before the read began. An error ends the read. After
-    /// [`Refusal::WrongState`], the [machine](Inline::machine) has those commands all the same.
+    /// The state, once it includes every command that was acknowledged before the read began. An
+    /// error ends the read. After [`Refusal::WrongState`], the [machine](Inline::machine) has those
+    /// commands all the same.
     pub fn read(&self, token: Token) -> Option<Result<&S, Refusal>> {
         if !self.reads.is_ready(token) {
             self.stop_reason.map(Err)
@@ -278,7 +296,8 @@ impl<S: Storage> Inline<S> {
         }
     }
 
-    /// Takes the next [read](Inline::read) that has ended. Reads end in the order in which they began.
+    /// Takes the next [read](Inline::read) that has ended. Reads end in the order in which they
+    /// began.
     pub fn next_read(&mut self) -> Option<(Token, Result<&S, Refusal>)> {
         let next = Token(self.returned.0 + 1);
         if !self.reads.has_begun(next) || self.read(next).is_none() {
@@ -288,8 +307,9 @@ impl<S: Storage> Inline<S> {
         Some((next, self.read(next)?))
     }
 
-    /// Adds or removes a member. Each heartbeat interval takes a step and produces a [`Reply::Step`] with this token, until the change is
-    /// done or refused. A further call replaces this one, and needs another token. To remove this member, ask another one.
+    /// Adds or removes a member. Each heartbeat interval takes a step and produces a
+    /// [`Reply::Step`] with this token, until the change is done or refused. A further call
+    /// replaces this one, and needs another token. To remove this member, ask another one.
     pub fn change_members(&mut self, token: Token, change: MemberChange) {
         self.change = Some(PendingChange {
             token,
@@ -298,7 +318,8 @@ impl<S: Storage> Inline<S> {
         });
     }
 
-    /// As [`change_members`](Inline::change_members), to add a read replica: a member that serves clients, but stays a learner.
+    /// As [`change_members`](Inline::change_members), to add a read replica: a member that serves
+    /// clients, but stays a learner.
     #[doc(alias = "read_replica")]
     pub fn add_learner(&mut self, token: Token, id: NodeId, address: String) {
         self.change_members(token, MemberChange::AddLearner(id, address));
@@ -329,13 +350,14 @@ impl<S: Storage> Inline<S> {
         None
     }
 
-    /// Compacts the log now, as [`Admin::Compact`] describes. A [`Reply::Compacted`] with this token follows.
+    /// Compacts the log now, as [`Admin::Compact`] describes. A [`Reply::Compacted`] with this
+    /// token follows.
     pub fn compact(&mut self, token: Token) {
         self.member.handle(Input::Admin(token, Admin::Compact));
     }
 
-    /// Takes an image of the state for a backup, as [`Machine::image`] does. After a [read](Inline::begin_read), it has every command
-    /// that was acknowledged before that read.
+    /// Takes an image of the state for a backup, as [`Machine::image`] does. After a
+    /// [read](Inline::begin_read), it has every command that was acknowledged before that read.
     ///
     /// # Errors
     ///
@@ -374,7 +396,8 @@ impl<S: Storage> Inline<S> {
         self.stop_reason
             .take_if(|refusal| *refusal == Refusal::Removed);
         self.caller.rejoin();
-        // The member has dropped the reads that began meanwhile, and one that is still polled must end.
+        // The member has dropped the reads that began meanwhile, and one that is still polled must
+        // end.
         if let Some(input) = self.reads.repeat() {
             self.member.handle(input);
         }

@@ -1,4 +1,5 @@
-//! Flow control: the send credit for each peer's channels, and the control messages that wait for credit.
+//! Flow control: the send credit for each peer's channels, and the control messages that wait for
+//! credit.
 
 use std::collections::VecDeque;
 
@@ -14,7 +15,8 @@ use crate::member::wire::frames::{ControlMessage, Frame};
 use crate::member::wire::header::Header;
 use crate::member::wire::packet::{Channel, LinkOrder, Packet};
 
-/// How many control messages wait for a peer at most. The oldest is dropped: every request is retried.
+/// How many control messages wait for a peer at most. The oldest is dropped: every request is
+/// retried.
 const MAX_CONTROL_MESSAGES: usize = 16;
 
 #[derive(Default)]
@@ -27,7 +29,8 @@ struct Link {
     controls: VecDeque<ControlMessage>,
     /// For how many consecutive election timeouts the link has been optional and unused.
     unused: u32,
-    /// The end of a snapshot may be in transit long after it was sent, so such a link never counts as unused.
+    /// The end of a snapshot may be in transit long after it was sent, so such a link never counts
+    /// as unused.
     has_sent_snapshot: bool,
 }
 
@@ -89,8 +92,8 @@ impl Links {
         self.send(cx, to, Packet::Frame(frame.encode()));
     }
 
-    /// Sends or queues a control message. A queued one goes before any entries, because the channel to a follower that lags is nearly
-    /// always full.
+    /// Sends or queues a control message. A queued one goes before any entries, because the channel
+    /// to a follower that lags is nearly always full.
     pub(crate) fn send_control(&mut self, cx: &mut Context, to: NodeId, control: ControlMessage) {
         if self.request_credit(cx, to, Channel::Ordered) {
             return self.send_frame(cx, to, &Frame::Control(control));
@@ -115,7 +118,8 @@ impl Links {
             is_requested: false,
         };
         for control in std::mem::take(&mut self.0.get_or_default(peer).controls) {
-            // The node may have been added again while this one has waited. Its new disk would refuse all commands.
+            // The node may have been added again while this one has waited. Its new disk would
+            // refuse all commands.
             if control != ControlMessage::Removed || cx.votes(peer).is_none() {
                 self.send_control(cx, peer, control);
             }
@@ -133,8 +137,8 @@ impl Links {
 
     /// Closes the optional links that are no longer used. Called once per election timeout.
     ///
-    /// A single request for addresses connects a member to all others. With many read replicas, keeping those connections alive would
-    /// be most of the work of an idle cluster.
+    /// A single request for addresses connects a member to all others. With many read replicas,
+    /// keeping those connections alive would be most of the work of an idle cluster.
     pub(crate) fn close_unused(
         &mut self,
         cx: &mut Context,

@@ -1,7 +1,8 @@
 //! Names for rare branches, so that the simulator can tell whether its faults reach them.
 //!
-//! A campaign that never takes a branch says nothing about it, and passes all the same. Each branch sets one bit with
-//! `Context::mark`, and a long campaign fails unless every bit was set in some run. No decision depends on these bits.
+//! A campaign that never takes a branch says nothing about it, and passes all the same. Each branch
+//! sets one bit with `Context::mark`, and a long campaign fails unless every bit was set in some
+//! run. No decision depends on these bits.
 
 macro_rules! markers {
     ($($name:ident,)*) => {

@@ -1,7 +1,9 @@
-//! A complete Raft node without I/O: request forwarding, reads, snapshots, membership changes, self-healing and full disks.
+//! A complete Raft node without I/O: request forwarding, reads, snapshots, membership changes,
+//! self-healing and full disks.
 //!
-//! Use this module to run a node in your own runtime. Start with [`Inline`], which runs the other four parts on the calling thread, and
-//! lists the rules for a transport. The manual explains a complete driver, in `raft-driver-mio/docs/manual/runtime.md`.
+//! Use this module to run a node in your own runtime. Start with [`Inline`], which runs the other
+//! four parts on the calling thread, and lists the rules for a transport. The manual explains a
+//! complete driver, in `raft-driver-mio/docs/manual/runtime.md`.
 //!
 //! | part | purpose |
 //! |---|---|
@@ -10,13 +12,16 @@
 //! | [`Machine`] | Runs jobs on the state machine. |
 //! | [`Caller`](crate::Caller) | Numbers the commands of local clients, and retries them until they have a result. |
 //!
-//! The code that performs the I/O is called the driver, or *host*. It passes each [`Input`] to [`Member::handle`], and then calls
-//! [`Member::next`] until that returns [`Output::Wait`]. It must follow one rule:
+//! The code that performs the I/O is called the driver, or *host*. It passes each [`Input`] to
+//! [`Member::handle`], and then calls [`Member::next`] until that returns [`Output::Wait`]. It must
+//! follow one rule:
 //!
-//! > Carry out the outputs in order. Run the jobs of each [`Lane`] in order, and return each [`Done`] to the member.
+//! > Carry out the outputs in order. Run the jobs of each [`Lane`] in order, and return each
+//! [`Done`] to the member.
 //!
-//! The member does all the waiting. For example, it sends no vote before the vote is durable, and deletes no entry before a snapshot
-//! covers it. So it is safe whichever threads run the lanes, and however long they take. It logs through `tracing`.
+//! The member does all the waiting. For example, it sends no vote before the vote is durable, and
+//! deletes no entry before a snapshot covers it. So it is safe whichever threads run the lanes, and
+//! however long they take. It logs through `tracing`.
 
 mod address_book;
 mod admin;

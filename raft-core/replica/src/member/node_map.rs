@@ -1,6 +1,7 @@
 //! A map with at most one value for each node of a cluster.
 //!
-//! The member has about 25 of them. A `BTreeMap` for each would be a quarter of this crate's machine code, which every application compiles.
+//! The member has about 25 of them. A `BTreeMap` for each would be a quarter of this crate's
+//! machine code, which every application compiles.
 
 use raft_core::NodeId;
 
@@ -15,7 +16,8 @@ impl<V> Default for NodeMap<V> {
 }
 
 impl<V> NodeMap<V> {
-    /// The position of an id, or the position at which it would be inserted. There are too few nodes for a binary search to pay.
+    /// The position of an id, or the position at which it would be inserted. There are too few
+    /// nodes for a binary search to pay.
     fn search(&self, id: NodeId) -> Result<usize, usize> {
         let mut at = 0;
         while at < self.0.len() && self.0[at].0 < id {

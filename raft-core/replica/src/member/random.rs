@@ -1,11 +1,13 @@
-//! Random numbers for new disk ids and for replacement cores. The driver's generator has moved into the first core.
+//! Random numbers for new disk ids and for replacement cores. The driver's generator has moved into
+//! the first core.
 
 use std::convert::Infallible;
 
 use rand_core::TryRng;
 
-/// A hash of what tells one start from another. It is XORed into every random number that must be unique, because a driver may reuse a
-/// seed. With equal nonces, for example, a caller takes another session's results for its own, and its commands are never applied.
+/// A hash of what tells one start from another. It is XORed into every random number that must be
+/// unique, because a driver may reuse a seed. With equal nonces, for example, a caller takes
+/// another session's results for its own, and its commands are never applied.
 pub(crate) fn salt(facts: &[u64]) -> u64 {
     facts
         .iter()

@@ -1,6 +1,7 @@
 //! Schedules the writes of the state file, which holds the term, the vote and the disk's identity.
 //!
-//! The member does nothing else while a write is in progress, so no packet or view can reveal state that a crash would take back.
+//! The member does nothing else while a write is in progress, so no packet or view can reveal state
+//! that a crash would take back.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use crate::member::context::Context;
 
 pub(crate) struct StateWriter {
     state: HardState,
-    /// An entry that the log has on disk. At a start, a log that ends earlier counts as an old copy.
+    /// An entry that the log has on disk. At a start, a log that ends earlier counts as an old
+    /// copy.
     last_log: LogPosition,
     write: Option<Write>,
     pub(crate) syncs: Timings,
@@ -123,8 +125,8 @@ impl StateWriter {
         self.last_log = last;
     }
 
-    /// Call this before the log on disk is truncated to this end. A leader may replace entries with fewer or older ones, and the next start
-    /// must not mistake the result for an old copy.
+    /// Call this before the log on disk is truncated to this end. A leader may replace entries with
+    /// fewer or older ones, and the next start must not mistake the result for an old copy.
     pub(crate) fn log_may_end(&mut self, cx: &mut Context, last: LogPosition) {
         if last < self.last_log {
             self.last_log = last;

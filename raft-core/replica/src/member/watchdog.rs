@@ -1,7 +1,8 @@
 //! Reports a state machine that has been busy in one call for seconds.
 //!
-//! Heartbeats do not wait for the state machine, so its member looks healthy while every command and read on it times out. The call may
-//! never return, so it must be reported from another thread while it is still running.
+//! Heartbeats do not wait for the state machine, so its member looks healthy while every command
+//! and read on it times out. The call may never return, so it must be reported from another thread
+//! while it is still running.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,15 +48,18 @@ impl Watchdog {
         }
     }
 
-    /// Call this regularly too. Returns an input for the member if the state machine has begun another command since the last call.
+    /// Call this regularly too. Returns an input for the member if the state machine has begun
+    /// another command since the last call.
     pub fn progress(&mut self) -> Option<Input> {
         let commands = self.activity.commands();
         (std::mem::replace(&mut self.commands, commands) != commands).then_some(Input::Applying)
     }
 
-    /// Call this regularly. While a job waits for the application's readers, `blocked_job` is a number that identifies it.
+    /// Call this regularly. While a job waits for the application's readers, `blocked_job` is a
+    /// number that identifies it.
     ///
-    /// Logs a slow call once. Returns a sentence with the cause and the remedy for as long as that call runs.
+    /// Logs a slow call once. Returns a sentence with the cause and the remedy for as long as that
+    /// call runs.
     pub fn check(&mut self, now: Duration, blocked_job: Option<u64>) -> Option<String> {
         let node = self.node.0;
         let running = self.activity.running();

@@ -1,8 +1,9 @@
 //! Cached results that another binary has written, with a type that this one cannot decode.
 //!
-//! Such a result must not keep a node from starting, and must not be dropped either, because its command would then run a second time. So
-//! it is kept as an [`Opaque`] value and written back as it was. The stored format stays the same, and a binary with the original type
-//! can still return the result.
+//! Such a result must not keep a node from starting, and must not be dropped either, because its
+//! command would then run a second time. So it is kept as an [`Opaque`] value and written back as
+//! it was. The stored format stays the same, and a binary with the original type can still return
+//! the result.
 
 use std::io;
 

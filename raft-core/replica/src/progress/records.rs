@@ -1,10 +1,12 @@
-//! The progress as a [`Database`](crate::Database) stores it. It is written with every batch, so each session has a record of its own,
-//! and a commit writes only those that have changed.
+//! The progress as a [`Database`](crate::Database) stores it. It is written with every batch, so
+//! each session has a record of its own, and a commit writes only those that have changed.
 //!
-//! The record [`HEAD`] is an [`AppliedState`] without sessions. It has them only if a [`Storage`](crate::Storage) implementation saved it.
+//! The record [`HEAD`] is an [`AppliedState`] without sessions. It has them only if a
+//! [`Storage`](crate::Storage) implementation saved it.
 //!
-//! Databases limit the size of a value, and a commit that fails on all members would stop the cluster for good. So a large session has no
-//! record under its id, but several *parts* under ascending keys from [`FIRST_PART`] on. Each begins with the session's id.
+//! Databases limit the size of a value, and a commit that fails on all members would stop the
+//! cluster for good. So a large session has no record under its id, but several *parts* under
+//! ascending keys from [`FIRST_PART`] on. Each begins with the session's id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -33,7 +35,8 @@ fn split_part(record: &[u8]) -> Option<(SessionId, &[u8])> {
 }
 
 impl<A: Clone + Serialize + DeserializeOwned> SessionState<A> {
-    /// A result that cannot be serialized must not prevent the commit. Its command is recorded as having run.
+    /// A result that cannot be serialized must not prevent the commit. Its command is recorded as
+    /// having run.
     fn to_record(&self) -> io::Result<Vec<u8>> {
         self.encode().or_else(|_| {
             let mut session = self.clone();
@@ -90,7 +93,8 @@ impl<A: Clone + Serialize + DeserializeOwned> AppliedState<A> {
         self.changed = Some(self.sessions.keys().copied().collect());
     }
 
-    /// The head, and the records of the changed sessions, with at most `part` bytes of a session in each.
+    /// The head, and the records of the changed sessions, with at most `part` bytes of a session in
+    /// each.
     pub(crate) fn changed_records(
         &self,
         through: LogPosition,

@@ -32,7 +32,8 @@ impl<S: Storage> Replica<S> {
         self.durability != Durability::Foreign
     }
 
-    /// The last entry that the state includes. Unlike [`applied`](Replica::applied), it may be an entry without a request.
+    /// The last entry that the state includes. Unlike [`applied`](Replica::applied), it may be an
+    /// entry without a request.
     pub(crate) fn position(&self) -> LogPosition {
         self.through.max(self.progress.applied)
     }
@@ -40,7 +41,8 @@ impl<S: Storage> Replica<S> {
     /// Reads the progress from the database.
     pub(super) fn read_records(&mut self) -> io::Result<()> {
         let records = self.call_mut(Method::Progress, |state| database(state)?.progress())?;
-        // At index 0, the progress of a `Storage` implementation does not have the fingerprint of the initial state.
+        // At index 0, the progress of a `Storage` implementation does not have the fingerprint of
+        // the initial state.
         let stored = AppliedState::from_records::<S>(records)?
             .filter(|stored| stored.through.is_some() || stored.applied != LogPosition::default());
         self.durability = match stored {
@@ -56,7 +58,8 @@ impl<S: Storage> Replica<S> {
         Ok(())
     }
 
-    /// Commits the entries that were applied, and records that the log has no other request up to `through`.
+    /// Commits the entries that were applied, and records that the log has no other request up to
+    /// `through`.
     pub(crate) fn commit(&mut self, through: LogPosition) -> io::Result<()> {
         let through = through.max(self.position());
         let records = self
@@ -82,7 +85,8 @@ impl<S: Storage> Replica<S> {
         self.call_mut(Method::Sync, |state| database(state)?.sync())
     }
 
-    /// Replaces the contents by an image that includes the entries up to `through`. This does not sync.
+    /// Replaces the contents by an image that includes the entries up to `through`. This does not
+    /// sync.
     pub(crate) fn import(&mut self, image: impl Read, through: LogPosition) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
         let mut progress = AppliedState::read::<S>(&mut chunks)?;
@@ -114,8 +118,9 @@ impl<S: Storage> Replica<S> {
         Ok(())
     }
 
-    /// Takes the contents for the initial state of a new cluster, and forgets any earlier bootstrap in which no request was applied. This
-    /// writes nothing, because the node may yet find that its cluster is already running.
+    /// Takes the contents for the initial state of a new cluster, and forgets any earlier bootstrap
+    /// in which no request was applied. This writes nothing, because the node may yet find that its
+    /// cluster is already running.
     pub(crate) fn prepare_bootstrap(&mut self) -> io::Result<()> {
         self.through = LogPosition::default();
         self.owner.cluster = None;
@@ -126,7 +131,8 @@ impl<S: Storage> Replica<S> {
         Ok(())
     }
 
-    /// Discards a failed [`commit_initial_state`](Self::commit_initial_state), which can then be repeated.
+    /// Discards a failed [`commit_initial_state`](Self::commit_initial_state), which can then be
+    /// repeated.
     pub(crate) fn roll_back_initial_state(&mut self) -> io::Result<()> {
         self.call_mut(Method::Rollback, |state| database(state)?.rollback())
     }

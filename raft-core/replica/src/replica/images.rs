@@ -1,4 +1,5 @@
-//! Captures and verifies the images of a replica. An image holds the progress, followed by the state.
+//! Captures and verifies the images of a replica. An image holds the progress, followed by the
+//! state.
 
 use std::borrow::Cow;
 use std::io::{self, Read};
@@ -14,7 +15,8 @@ use crate::storage::{Storage, WriteImage};
 use crate::value::not_read_back;
 
 impl<S: Storage> Replica<S> {
-    /// Verifies that an image of this state machine can be restored. Do this before deleting the entries that the image covers.
+    /// Verifies that an image of this state machine can be restored. Do this before deleting the
+    /// entries that the image covers.
     ///
     /// # Errors
     ///
@@ -29,19 +31,22 @@ impl<S: Storage> Replica<S> {
         }
     }
 
-    /// Captures an image of the replica. The returned function can write it on another thread while further entries are applied.
+    /// Captures an image of the replica. The returned function can write it on another thread while
+    /// further entries are applied.
     ///
-    /// [Save](Replica::save) an on-disk state machine first, or its image may miss the latest commands. For a state in
-    /// memory, the function fails if that state would read back changed.
+    /// [Save](Replica::save) an on-disk state machine first, or its image may miss the latest
+    /// commands. For a state in memory, the function fails if that state would read back changed.
     ///
     /// # Errors
     ///
-    /// Any error from the state machine's storage, or the [`ApplyError`](crate::ApplyError) that stopped the replica.
+    /// Any error from the state machine's storage, or the [`ApplyError`](crate::ApplyError) that
+    /// stopped the replica.
     pub fn image(&self) -> io::Result<WriteImage> {
         self.image_with(&self.progress)
     }
 
-    /// For drivers: an [image](Replica::image) that names its cluster. Restoring it ignores that, in every release.
+    /// For drivers: an [image](Replica::image) that names its cluster. Restoring it ignores that,
+    /// in every release.
     #[doc(hidden)]
     pub fn backup(&self, cluster_id: Option<u64>) -> io::Result<StoreImage> {
         let mut progress = self.progress.clone();
@@ -56,7 +61,8 @@ impl<S: Storage> Replica<S> {
         progress.ok()?.cluster
     }
 
-    /// A [snapshot](Self::snapshot) that names its disk, unless the plain form of the state is longer than `limit`.
+    /// A [snapshot](Self::snapshot) that names its disk, unless the plain form of the state is
+    /// longer than `limit`.
     pub(crate) fn small_image(&self, limit: u64) -> io::Result<StoreImage> {
         self.check()?;
         let state = self.state.in_memory().ok_or(io::ErrorKind::Unsupported)?;
@@ -90,7 +96,8 @@ impl<S: Storage> Replica<S> {
         if self.is_database() && !self.has_contents() {
             return Err(io::Error::other("the database is missing"));
         }
-        // Defer the error, so that a result that cannot be serialized fails only this image and does not stop the member.
+        // Defer the error, so that a result that cannot be serialized fails only this image and
+        // does not stop the member.
         let progress = progress.write();
         let method = if self.is_database() {
             Method::Export
@@ -145,8 +152,9 @@ impl<S: Storage> Replica<S> {
         progress
     }
 
-    /// Takes a backup from the files of an on-disk state machine alone, for a cluster that has lost all its data directories. Returns the
-    /// image and its last entry. It changes nothing, and [`open_with_backup`](crate::member::open_with_backup) bootstraps from it.
+    /// Takes a backup from the files of an on-disk state machine alone, for a cluster that has lost
+    /// all its data directories. Returns the image and its last entry. It changes nothing, and
+    /// [`open_with_backup`](crate::member::open_with_backup) bootstraps from it.
     ///
     /// # Errors
     ///
@@ -160,7 +168,8 @@ impl<S: Storage> Replica<S> {
         Ok((self.image_without_sessions()?, self.position().index))
     }
 
-    /// A new cluster has no use for the sessions, and a result that cannot be serialized would prevent the image.
+    /// A new cluster has no use for the sessions, and a result that cannot be serialized would
+    /// prevent the image.
     pub(crate) fn image_without_sessions(&self) -> io::Result<WriteImage> {
         self.image_with(&self.progress.without_sessions())
     }

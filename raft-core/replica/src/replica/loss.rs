@@ -17,7 +17,8 @@ pub(super) struct Loaded {
 }
 
 impl<S: Storage> Replica<S> {
-    /// Replaces the state with the one at the end of an image, which a binary of the version `writer` has written.
+    /// Replaces the state with the one at the end of an image, which a binary of the version
+    /// `writer` has written.
     pub(super) fn load_state(
         &mut self,
         image: &mut dyn Read,
@@ -35,8 +36,8 @@ impl<S: Storage> Replica<S> {
         Ok(())
     }
 
-    /// The fields whose values the state lacks, although it has just been loaded from this image. `dropped` adds to
-    /// [`DROPPED`](crate::StateMachine::DROPPED). Not a stable interface.
+    /// The fields whose values the state lacks, although it has just been loaded from this image.
+    /// `dropped` adds to [`DROPPED`](crate::StateMachine::DROPPED). Not a stable interface.
     #[doc(hidden)]
     pub fn lost_fields(&self, image: Reopen<'_>, dropped: &[String]) -> Vec<String> {
         let after_progress = || {

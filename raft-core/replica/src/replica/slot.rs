@@ -1,6 +1,7 @@
 //! Holds the state of a replica, which is absent while a snapshot replaces it.
 //!
-//! An application's state need not have a default, and a clone of its initial state could be large. So nothing stands in for it.
+//! An application's state need not have a default, and a clone of its initial state could be large.
+//! So nothing stands in for it.
 
 use std::io::{self, Read};
 use std::ops::{Deref, DerefMut};

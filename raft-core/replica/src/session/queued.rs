@@ -1,7 +1,8 @@
 //! What a session keeps of a [`Prepared`] command until its result arrives.
 //!
-//! Thousands of results can arrive at once. Freeing as many small allocations overflows the allocator's fast cache, which also slows the
-//! next commands down. So a short command is copied out of its buffer, which the next one then reuses.
+//! Thousands of results can arrive at once. Freeing as many small allocations overflows the
+//! allocator's fast cache, which also slows the next commands down. So a short command is copied
+//! out of its buffer, which the next one then reuses.
 
 use crate::request::{COMMAND_OVERHEAD, Prepared};
 

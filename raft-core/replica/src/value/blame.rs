@@ -60,7 +60,8 @@ pub(super) fn explain<T: Serialize>(value: &T, read: Result<T, impl ToString>) -
     describe(fields_of(value), read)
 }
 
-/// Lists the fields that have changed, or those in doubt if nothing was decoded. A field comes before those that contain it.
+/// Lists the fields that have changed, or those in doubt if nothing was decoded. A field comes
+/// before those that contain it.
 fn describe(mut fields: Vec<Seen>, read: Result<Vec<Seen>, String>) -> String {
     fields.retain(|own| match &read {
         Ok(read) => !read

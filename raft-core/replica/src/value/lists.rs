@@ -1,7 +1,9 @@
-//! Tells lists from sets. Serde serializes a `Vec` and a `HashSet` alike, so only the name of the type can show whether its order counts.
+//! Tells lists from sets. Serde serializes a `Vec` and a `HashSet` alike, so only the name of the
+//! type can show whether its order counts.
 //!
-//! An unknown type is treated as a set, because equal states must never differ. So is a list of references, which may have been collected
-//! from a `HashMap`. The names are part of a [`Hashing`](super::Hashing), so another one needs a new protocol level.
+//! An unknown type is treated as a set, because equal states must never differ. So is a list of
+//! references, which may have been collected from a `HashMap`. The names are part of a
+//! [`Hashing`](super::Hashing), so another one needs a new protocol level.
 
 /// Each crate with a type of it. The modules in between are private, and may change.
 const LISTS: [(&str, &str); 9] = [

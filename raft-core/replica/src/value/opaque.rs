@@ -1,4 +1,5 @@
-//! A value whose type is unknown. It serializes to what it was read from, so a binary can pass on data that only another one understands.
+//! A value whose type is unknown. It serializes to what it was read from, so a binary can pass on
+//! data that only another one understands.
 
 use std::fmt;
 
@@ -12,7 +13,8 @@ use super::tree::Tree;
 pub(crate) struct Opaque(Tree);
 
 impl Opaque {
-    /// The value as a `T`. `is_tree` says whether it was stored as a [`Tree`], in which some types have another representation.
+    /// The value as a `T`. `is_tree` says whether it was stored as a [`Tree`], in which some types
+    /// have another representation.
     pub(crate) fn decode<T: DeserializeOwned>(&self, is_tree: bool) -> Option<T> {
         let form = if is_tree { Form::Tree } else { Form::Plain };
         let mut bytes = Vec::new();

@@ -1,4 +1,5 @@
-//! The structure of a value, with which the simulator compares results and describes a difference. Not a stable interface.
+//! The structure of a value, with which the simulator compares results and describes a difference.
+//! Not a stable interface.
 
 use std::collections::BTreeMap;
 use std::{fmt, io};
@@ -9,7 +10,8 @@ use super::Hashing;
 use super::walk::{Fold, Group, Leaf};
 use crate::collect::map_of;
 
-/// A value as serde sees it. As for running members, the order of maps and sets does not count, and all NaNs are equal.
+/// A value as serde sees it. As for running members, the order of maps and sets does not count, and
+/// all NaNs are equal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Shape {
     /// Written as in Rust.

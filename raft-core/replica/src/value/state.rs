@@ -1,7 +1,8 @@
-//! Writes and reads states and cached results: in the plain form if that is lossless, and in the [tree form](tree) otherwise.
+//! Writes and reads states and cached results: in the plain form if that is lossless, and in the
+//! [tree form](tree) otherwise.
 //!
-//! The data decides the form, so neither may need much more memory than the other. One command could otherwise exhaust the memory of
-//! every member at its next snapshot.
+//! The data decides the form, so neither may need much more memory than the other. One command
+//! could otherwise exhaust the memory of every member at its next snapshot.
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 
@@ -18,7 +19,8 @@ use crate::medium::Medium;
 /// The first byte of the tree form. No MessagePack value begins with it.
 const TREE_MARKER: u8 = 0xc1;
 
-/// Serde compiles a decoder for each pair of a type and a reader, which dominates an application's build. So all callers share one reader.
+/// Serde compiles a decoder for each pair of a type and a reader, which dominates an application's
+/// build. So all callers share one reader.
 pub(super) struct Input<'a>(BufReader<&'a mut dyn Read>);
 
 impl Input<'_> {
@@ -71,7 +73,8 @@ impl Form {
     }
 }
 
-/// Writes a value to a stream. If the form is in doubt, it is tried in memory first, so use [`store`] where there is a file.
+/// Writes a value to a stream. If the form is in doubt, it is tried in memory first, so use
+/// [`store`] where there is a file.
 pub(crate) fn write<T: Serialize + DeserializeOwned>(
     to: &mut dyn Write,
     value: &T,
@@ -169,7 +172,8 @@ pub(crate) fn read_exactly<T: DeserializeOwned>(from: &mut dyn Read) -> io::Resu
     read_by(without_read_ahead(from), decode)
 }
 
-/// The same for a type that stands in for another. The decoder's limit does not count enum variants, which such a type sees as maps.
+/// The same for a type that stands in for another. The decoder's limit does not count enum
+/// variants, which such a type sees as maps.
 pub(crate) fn read_untyped<T: DeserializeOwned>(from: &mut dyn Read) -> io::Result<T> {
     read_by(without_read_ahead(from), |from| {
         let mut reader = rmp_serde::Deserializer::new(from);

@@ -1,7 +1,9 @@
-//! A deserializer that fails where serde would skip a value, or would read one without knowing its type.
+//! A deserializer that fails where serde would skip a value, or would read one without knowing its
+//! type.
 //!
-//! If it succeeds, a derived type without `#[serde(other)]` has taken every field. That spares the encoding with which
-//! [`ignored_part`](super::ignored_part) finds out. A failure proves nothing, because an empty field may be ignored.
+//! If it succeeds, a derived type without `#[serde(other)]` has taken every field. That spares the
+//! encoding with which [`ignored_part`](super::ignored_part) finds out. A failure proves nothing,
+//! because an empty field may be ignored.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! A `Caller` keeps commands in order and enforces its limits, even if requests are lost, duplicated or delayed.
+//! A `Caller` keeps commands in order and enforces its limits, even if requests are lost,
+//! duplicated or delayed.
 
 use raft_replica::member::News;
 use raft_replica::{Caller, MAX_COMMAND, Prepared};
@@ -8,7 +9,8 @@ use super::*;
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 pub(super) const START: Duration = Duration::ZERO;
 
-/// A list of numbers. The string in a command pads its size, and a command without any counts as a deletion.
+/// A list of numbers. The string in a command pads its size, and a command without any counts as a
+/// deletion.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Notes(Vec<usize>);
 

@@ -1,7 +1,7 @@
 //! What each change of a state's type does to a stored state, in both forms of the image.
 //!
-//! [`generated`](super::generated) combines the common changes with many types. These tests have serde's other attributes, and the exact
-//! names in a report.
+//! [`generated`](super::generated) combines the common changes with many types. These tests have
+//! serde's other attributes, and the exact names in a report.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ffi::CString;

@@ -1,4 +1,5 @@
-//! Exactly-once commands, images, panics and version upgrades, tested on replicas and sessions without a cluster.
+//! Exactly-once commands, images, panics and version upgrades, tested on replicas and sessions
+//! without a cluster.
 
 mod caller;
 mod custom_images;
@@ -56,7 +57,8 @@ impl<S: Storage> Log<S> {
         }
     }
 
-    /// Commits an entry, and passes its outcomes to the sessions. Returns the tickets whose results arrived.
+    /// Commits an entry, and passes its outcomes to the sessions. Returns the tickets whose results
+    /// arrived.
     fn commit(&mut self, entry: &[u8], sessions: &mut [&mut Session<S>]) -> Vec<Ticket> {
         self.entries.push(entry.to_vec());
         let outcomes = self.replica.apply(position(self.entries.len()), entry);
@@ -208,7 +210,8 @@ fn cluster_time_continues_across_leaders_at_the_rate_of_their_clocks() {
         times.push(clock.time(applied, ms(70_000 + 4 * turn as u64)));
     }
     assert_eq!(times[100], ms(500 + 400));
-    // After a gap without a leader, the successor has a different clock and has not applied the last entries yet.
+    // After a gap without a leader, the successor has a different clock and has not applied the
+    // last entries yet.
     let mut clock = Clock::new(ms(3));
     assert_eq!(clock.time(times[98], ms(5)), times[98] + ms(0));
     assert_eq!(clock.time(times[100], ms(6)), times[100]);

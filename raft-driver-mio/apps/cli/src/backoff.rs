@@ -30,8 +30,9 @@ impl Backoff {
         delay
     }
 
-    /// The same after a run that never passed its health check. With a long start period, the usual delay ends while the next host is still
-    /// trying, so two broken hosts would take turns for ever. A repeated failure therefore waits until the last other voter has had its turn.
+    /// The same after a run that never passed its health check. With a long start period, the usual
+    /// delay ends while the next host is still trying, so two broken hosts would take turns for
+    /// ever. A repeated failure therefore waits until the last other voter has had its turn.
     #[cfg(target_os = "linux")]
     pub(crate) fn begin_after_failed_start(
         &mut self,

@@ -18,8 +18,9 @@ use crate::member::{self, EX_CONFIG, config};
 
 /// Check a configuration without starting a node
 ///
-/// Validates the options of both raft node and raft exec, the key file, the hooks, and every node in a shared file. Then prints the resulting timings, such as the failover
-/// time. A key that is a systemd credential is checked only when this command runs inside the service.
+/// Validates the options of both raft node and raft exec, the key file, the hooks, and every node
+/// in a shared file. Then prints the resulting timings, such as the failover time. A key that is a
+/// systemd credential is checked only when this command runs inside the service.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -60,7 +61,8 @@ pub(crate) struct Args {
     program: ChildOptions,
 }
 
-// `raft exec` needs Linux, but this option is accepted on every system. A doc comment would become the subcommand's description.
+// `raft exec` needs Linux, but this option is accepted on every system. A doc comment would become
+// the subcommand's description.
 #[cfg(not(target_os = "linux"))]
 #[derive(Debug, clap::Args)]
 struct ChildOptions {
@@ -195,7 +197,8 @@ fn after_exit(settings: &Settings, config: &Config) -> String {
     )
 }
 
-/// Describes how long there is no active leader after a host's crash. A new leader becomes active after `wait`.
+/// Describes how long there is no active leader after a host's crash. A new leader becomes active
+/// after `wait`.
 fn failover(settings: &Settings, config: &Config, wait: Duration) -> String {
     let voters = voters(settings);
     let heartbeat = config.heartbeat_interval();
@@ -204,8 +207,8 @@ fn failover(settings: &Settings, config: &Config, wait: Duration) -> String {
         return "impossible: without the crashed node there is no majority".to_owned();
     }
     let usual = if settings.prefer.is_empty() {
-        // On average, the last heartbeat is half an interval old. The first survivor's turn begins a
-        // tenth of an interval after T.
+        // On average, the last heartbeat is half an interval old. The first survivor's turn begins
+        // a tenth of an interval after T.
         format!("{} on average", ms(t - heartbeat * 2 / 5 + wait))
     } else {
         // Which node campaigns first depends on which ones are running.

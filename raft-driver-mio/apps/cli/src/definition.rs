@@ -1,5 +1,5 @@
-//! The definition of the whole command line. Each subcommand needs the options of all others, because they share one configuration file and
-//! one environment.
+//! The definition of the whole command line. Each subcommand needs the options of all others,
+//! because they share one configuration file and one environment.
 
 use std::sync::OnceLock;
 
@@ -29,7 +29,8 @@ pub(crate) fn command() -> Command {
     )
 }
 
-/// The command line definition, ignoring environment variables that are empty, as they are in an unfilled template.
+/// The command line definition, ignoring environment variables that are empty, as they are in an
+/// unfilled template.
 pub(crate) fn parser() -> Command {
     let adjust = |option: Arg| match option.get_env().and_then(std::env::var_os) {
         // An empty fencing token is an error, which `raft fence` reports.

@@ -1,4 +1,5 @@
-//! Checks at startup that a command exists and is executable, instead of failing only after an election.
+//! Checks at startup that a command exists and is executable, instead of failing only after an
+//! election.
 
 use std::env;
 use std::ffi::{OsStr, OsString};

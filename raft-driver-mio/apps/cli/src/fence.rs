@@ -1,5 +1,5 @@
-//! `raft fence` runs a command only if its term is at least as high as any seen before. A lock serializes the commands, so a deposed leader
-//! cannot write after its successor has.
+//! `raft fence` runs a command only if its term is at least as high as any seen before. A lock
+//! serializes the commands, so a deposed leader cannot write after its successor has.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -33,9 +33,10 @@ const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// Run a command unless a later leader has already run one
 ///
-/// This provides fencing for resources that cannot check a term themselves. FILE stores the highest term seen so far. raft fence locks it,
-/// rejects a lower term, records a higher one, and then executes CMD, which keeps the lock. So all commands that share FILE run one at a
-/// time, in term order, even if an old leader was paused for a long time before it got here.
+/// This provides fencing for resources that cannot check a term themselves. FILE stores the highest
+/// term seen so far. raft fence locks it, rejects a lower term, records a higher one, and then
+/// executes CMD, which keeps the lock. So all commands that share FILE run one at a time, in term
+/// order, even if an old leader was paused for a long time before it got here.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 raft exec and the hooks of raft node set RAFT_TERM.
@@ -134,17 +135,20 @@ fn acquire(args: &Args) -> Result<File, Failure> {
             STALE,
         ));
     }
-    // Write even an unchanged term, because its first writer may have crashed before the file was durable.
+    // Write even an unchanged term, because its first writer may have crashed before the file was
+    // durable.
     record(&state, term).map_err(|error| in_file(&error))?;
     Ok(lock)
 }
 
-/// Resolves symbolic links, so that all names of a file share one lock. The file need not exist yet.
+/// Resolves symbolic links, so that all names of a file share one lock. The file need not exist
+/// yet.
 fn resolve(file: &Path) -> io::Result<PathBuf> {
     let mut path = file.to_owned();
     loop {
         match fs::canonicalize(&path) {
-            // A link may point to a file that does not exist yet. A link loop produces a different error.
+            // A link may point to a file that does not exist yet. A link loop produces a different
+            // error.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             known => return known,
         }

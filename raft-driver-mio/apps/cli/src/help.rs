@@ -1,4 +1,5 @@
-//! Adapts the help that clap generates: `raft --help` groups the commands by task, and `-h` of each command fits about one screen.
+//! Adapts the help that clap generates: `raft --help` groups the commands by task, and `-h` of each
+//! command fits about one screen.
 
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
@@ -29,7 +30,8 @@ Examples:
 
 Run raft help COMMAND for the options, exit statuses and examples of a command.";
 
-/// Our texts have no styles. `to_string` would search them for some, which takes longer than all the rest of a short command.
+/// Our texts have no styles. `to_string` would search them for some, which takes longer than all
+/// the rest of a short command.
 fn text(styled: &StyledStr) -> String {
     styled.ansi().to_string()
 }
@@ -60,7 +62,8 @@ pub(crate) fn grouped(cli: Command) -> Command {
     cli.help_template(template).after_help(EXAMPLES)
 }
 
-/// The notes appear only in `--help` if they have more lines than this, together with the introduction.
+/// The notes appear only in `--help` if they have more lines than this, together with the
+/// introduction.
 const MAX_SHORT_NOTES: usize = 15;
 /// A command with more options than this shows only the common ones in `-h`.
 const MAX_SHORT_OPTIONS: usize = 15;

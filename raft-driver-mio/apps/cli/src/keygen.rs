@@ -7,7 +7,8 @@ use raft_driver_mio::Keyring;
 
 /// Create a key file for the nodes of a cluster, or a password for the store
 ///
-/// Copy the file to every host with mode 0600, and pass it to the nodes with --key-file or --kv-password-file.
+/// Copy the file to every host with mode 0600, and pass it to the nodes with --key-file or
+/// --kv-password-file.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:

@@ -44,7 +44,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use definition::{command, parser};
 use reaper::Group;
 
-/// Run a Raft cluster that keeps a command running on exactly one host, and serves a replicated key/value store
+/// Run a Raft cluster that keeps a command running on exactly one host, and serves a replicated
+/// key/value store
 #[derive(Debug, Parser)]
 #[command(name = "raft", version, propagate_version = true, max_term_width = 100)]
 struct Cli {
@@ -175,8 +176,8 @@ fn run(subcommand: Command) -> ExitCode {
     }
 }
 
-/// Prints the help or a usage error. An error exits with status 2, or with 125 for subcommands that pass through the status of another
-/// command.
+/// Prints the help or a usage error. An error exits with status 2, or with 125 for subcommands that
+/// pass through the status of another command.
 fn print_help_or_error(error: &clap::Error) -> ExitCode {
     let subcommand = std::env::args_os().nth(1);
     let is_member = subcommand

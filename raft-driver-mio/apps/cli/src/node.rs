@@ -73,7 +73,8 @@ pub(crate) struct Args {
     options: Options,
     #[command(flatten)]
     hooks: hooks::HookOptions,
-    /// Exit as soon as the node has started. Use it with --init or --join to create the data directory
+    /// Exit as soon as the node has started. Use it with --init or --join to create the data
+    /// directory
     #[arg(long)]
     exit: bool,
 }
@@ -160,7 +161,8 @@ fn log_status(handle: &Handle) {
     );
 }
 
-/// The first termination signal shuts the node down gracefully. The second exits the process, even if the node hangs.
+/// The first termination signal shuts the node down gracefully. The second exits the process, even
+/// if the node hangs.
 fn handle_signals(
     mut signals: Signals,
     handle: Handle,

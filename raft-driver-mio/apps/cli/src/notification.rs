@@ -1,4 +1,5 @@
-//! Describes leadership events to child processes and hooks, as environment variables and, for hooks, as a line of JSON.
+//! Describes leadership events to child processes and hooks, as environment variables and, for
+//! hooks, as a line of JSON.
 
 use std::path::{Path, absolute};
 
@@ -8,10 +9,12 @@ use serde_json::{Map, Value, json};
 
 use crate::member::description::Description;
 
-/// The schema version of the JSON object. It increases when a field is removed or changes its meaning, but not when one is added.
+/// The schema version of the JSON object. It increases when a field is removed or changes its
+/// meaning, but not when one is added.
 const SCHEMA: u32 = 1;
 
-/// The variables that are passed to child processes and hooks, and that do not correspond to options.
+/// The variables that are passed to child processes and hooks, and that do not correspond to
+/// options.
 pub(crate) const VARIABLES: [&str; 8] = [
     "RAFT_TERM",
     "RAFT_HOOK",
@@ -46,7 +49,8 @@ impl Event {
         }
     }
 
-    /// The term of the lease, or else of `status`, which may already show a later term than the lease.
+    /// The term of the lease, or else of `status`, which may already show a later term than the
+    /// lease.
     pub(crate) fn term(self, status: &Status) -> Term {
         match self {
             Event::Leader(term) => term,

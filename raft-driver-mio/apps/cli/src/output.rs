@@ -1,4 +1,5 @@
-//! Printing that, unlike `println!`, does not panic if the output is closed, and need not hang if it is blocked.
+//! Printing that, unlike `println!`, does not panic if the output is closed, and need not hang if
+//! it is blocked.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -35,7 +36,8 @@ pub(crate) fn print_error_of(runner: Runner, subcommand: &str, error: impl Displ
     let _ = std::io::stderr().write_all(error_line(runner, subcommand, error).as_bytes());
 }
 
-/// Like [`print_error`], for a process that must exit even if nobody reads its standard error, so that its service manager restarts it.
+/// Like [`print_error`], for a process that must exit even if nobody reads its standard error, so
+/// that its service manager restarts it.
 pub(crate) fn print_last_error(subcommand: &str, error: impl Display) {
     print_or_give_up(&error_line(Runner::Binary, subcommand, error));
 }
@@ -44,8 +46,8 @@ fn error_line(runner: Runner, subcommand: &str, error: impl Display) -> String {
     for_node(format!("raft {subcommand}: {error}\n"), runner)
 }
 
-/// Writes to standard error, and waits for at most [`FLUSH_TIMEOUT`]. A thread does the write, because making the descriptor non-blocking
-/// would also affect the other processes that share it.
+/// Writes to standard error, and waits for at most [`FLUSH_TIMEOUT`]. A thread does the write,
+/// because making the descriptor non-blocking would also affect the other processes that share it.
 pub(crate) fn print_or_give_up(text: &str) {
     let (running, ended) = channel::<()>();
     let copy = text.to_owned();
@@ -57,7 +59,8 @@ pub(crate) fn print_or_give_up(text: &str) {
         let _ = ended.recv_timeout(FLUSH_TIMEOUT);
         return;
     }
-    // The error may be that there are no threads left. Bypass the lock of `Stderr`, which a blocked logger holds.
+    // The error may be that there are no threads left. Bypass the lock of `Stderr`, which a blocked
+    // logger holds.
     let stderr = std::io::stderr();
     let mut writable = [PollFd::new(&stderr, PollFlags::OUT)];
     if poll(&mut writable, Some(&Timespec::default())) == Ok(1) {

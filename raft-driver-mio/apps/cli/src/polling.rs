@@ -1,8 +1,10 @@
-//! Paces a wait for something that sends no notification, such as the progress of the log or the exit of a child.
+//! Paces a wait for something that sends no notification, such as the progress of the log or the
+//! exit of a child.
 
 use std::time::{Duration, Instant};
 
-/// A pause is this fraction of the time waited so far, so a result is noticed at most that much later.
+/// A pause is this fraction of the time waited so far, so a result is noticed at most that much
+/// later.
 const FRACTION: u32 = 8;
 const MIN_PAUSE: Duration = Duration::from_micros(500);
 /// A long wait costs the node 20 requests per second.

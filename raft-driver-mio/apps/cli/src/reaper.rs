@@ -1,8 +1,9 @@
-//! PID 1 in a container is special in two ways: the kernel drops the signals for which it has no handler, and it inherits all orphans, which
-//! it must reap.
+//! PID 1 in a container is special in two ways: the kernel drops the signals for which it has no
+//! handler, and it inherits all orphans, which it must reap.
 //!
-//! A member cannot reap them itself: it would consume the exit statuses of its own hooks, and `raft exec` would mistake the orphans for
-//! descendants of its child and kill them. So PID 1 only reaps, and runs the member as its child.
+//! A member cannot reap them itself: it would consume the exit statuses of its own hooks, and
+//! `raft exec` would mistake the orphans for descendants of its child and kill them. So PID 1 only
+//! reaps, and runs the member as its child.
 
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
@@ -19,13 +20,15 @@ const TERMINATING: [i32; 6] = [SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR
 /// The process group of the child.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Group {
-    /// In this process's group, a member would receive Ctrl-C twice, and so exit without transferring leadership.
+    /// In this process's group, a member would receive Ctrl-C twice, and so exit without
+    /// transferring leadership.
     Own,
     /// Only the foreground group may read from the terminal.
     Shared,
 }
 
-/// For a command without children: a signal makes it exit with the status that a shell would report for an ordinary process.
+/// For a command without children: a signal makes it exit with the status that a shell would report
+/// for an ordinary process.
 pub(crate) fn exit_on_signals() {
     for signal in TERMINATING {
         let always = Arc::new(true.into());

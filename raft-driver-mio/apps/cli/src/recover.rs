@@ -1,5 +1,5 @@
-//! `raft recover` continues with a single node after the majority is permanently lost, or only raises the term after all nodes
-//! were restored from copies.
+//! `raft recover` continues with a single node after the majority is permanently lost, or only
+//! raises the term after all nodes were restored from copies.
 
 use std::io;
 use std::path::Path;
@@ -35,18 +35,23 @@ that it has added, so do not compare it with those of other nodes.
 
 /// Continue with this node alone, after the majority is permanently lost
 ///
-/// If you can bring a majority back, do that instead. Run this on only one stopped node. If several survived, choose the one whose last log
-/// entry has the highest term, and then the highest index. The command removes all other members. Afterwards, start this node, and then
-/// start the others with --auto and empty data directories (or see raft add).
+/// If you can bring a majority back, do that instead. Run this on only one stopped node. If several
+/// survived, choose the one whose last log entry has the highest term, and then the highest index.
+/// The command removes all other members. Afterwards, start this node, and then start the others
+/// with --auto and empty data directories (or see raft add).
 ///
-/// The other nodes must list this one in --peer, and not in --learners, or they may bootstrap a second cluster without it. An extra node
-/// of --auto-scale need not be listed if it runs before they start, and if all of them start. A read replica becomes a voter by this command.
+/// The other nodes must list this one in --peer, and not in --learners, or they may bootstrap a
+/// second cluster without it. An extra node of --auto-scale need not be listed if it runs before
+/// they start, and if all of them start. A read replica becomes a voter by this command.
 ///
-/// The other members exit for good when they reach this node at its address, even if they are healthy. On a copy, use --rehearsal.
+/// The other members exit for good when they reach this node at its address, even if they are
+/// healthy. On a copy, use --rehearsal.
 ///
-/// If the command is interrupted, the node refuses to start until you have run it again, with the same options.
+/// If the command is interrupted, the node refuses to start until you have run it again, with the
+/// same options.
 ///
-/// After restoring all nodes from snapshots, run this on the newest copy. Use --term-only only if all copies are from one instant.
+/// After restoring all nodes from snapshots, run this on the newest copy. Use --term-only only if
+/// all copies are from one instant.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -67,16 +72,18 @@ pub(crate) struct Args {
     yes: bool,
     /// Recover a copy, to rehearse a recovery or to make a test cluster
     ///
-    /// The new cluster stops no member of the original one, even if one of its volumes is later attached to a host of that cluster, and its
-    /// status says that it is a rehearsal. Start it with another key all the same, so that the two clusters cannot hear each other. A later
+    /// The new cluster stops no member of the original one, even if one of its volumes is later
+    /// attached to a host of that cluster, and its status says that it is a rehearsal. Start it
+    /// with another key all the same, so that the two clusters cannot hear each other. A later
     /// recovery without this option removes the mark.
     #[arg(long, conflicts_with = "term_only")]
     rehearsal: bool,
     /// Only raise the term, and keep all members and data
     ///
-    /// Run this on every node after all were restored from snapshots of one moment, and before any of them starts. Otherwise they repeat
-    /// the terms and fencing tokens that were issued after the snapshots. The new term is the Unix time in milliseconds, so the clock must
-    /// be right. The command asks for no confirmation, and can be repeated.
+    /// Run this on every node after all were restored from snapshots of one moment, and before any
+    /// of them starts. Otherwise they repeat the terms and fencing tokens that were issued after
+    /// the snapshots. The new term is the Unix time in milliseconds, so the clock must be right.
+    /// The command asks for no confirmation, and can be repeated.
     #[arg(long)]
     term_only: bool,
 }

@@ -10,8 +10,9 @@ use crate::ask::{self, Failure, Target};
 
 /// Reload a node's secrets and peer addresses, and print what changed
 ///
-/// A node reloads its keys, password and certificate by itself, a few seconds after their files change. This command does so at once, and
-/// also reads the addresses in the configuration file. If a file is invalid, nothing changes.
+/// A node reloads its keys, password and certificate by itself, a few seconds after their files
+/// change. This command does so at once, and also reads the addresses in the configuration file. If
+/// a file is invalid, nothing changes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:

@@ -1,4 +1,5 @@
-//! Explains a failed system call. A sandbox can reject any call with any error, so "Invalid argument" alone tells an operator nothing.
+//! Explains a failed system call. A sandbox can reject any call with any error, so "Invalid
+//! argument" alone tells an operator nothing.
 
 use std::io;
 

@@ -31,7 +31,8 @@ pub(crate) fn client(authorities: &Path) -> Result<Arc<ClientConfig>, String> {
     Ok(Arc::new(config.with_no_client_auth()))
 }
 
-/// Accepts any encoding that extends ASCII, because OpenSSL writes names in Latin-1 between the sections of a PEM file.
+/// Accepts any encoding that extends ASCII, because OpenSSL writes names in Latin-1 between the
+/// sections of a PEM file.
 pub(crate) fn read(option: &str, path: &Path) -> Result<Zeroizing<String>, String> {
     let unusable = |problem: &dyn Display| {
         wrong(

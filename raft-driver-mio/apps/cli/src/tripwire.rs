@@ -1,13 +1,18 @@
-//! Makes the kernel kill a process group when this process dies, because no code of ours runs after SIGKILL.
+//! Makes the kernel kill a process group when this process dies, because no code of ours runs after
+//! SIGKILL.
 //!
-//! When one end of a pipe is closed, the kernel signals the owner of the other end, if that has `O_ASYNC`. A dying process closes its files
-//! in no defined order, so both ends name the group as their owner, and SIGKILL as their signal. The group inherits neither end, and its
-//! own use of SIGIO is unaffected. The kernel refers to the group itself and not to its id, so a reused id is harmless.
+//! When one end of a pipe is closed, the kernel signals the owner of the other end, if that has
+//! `O_ASYNC`. A dying process closes its files in no defined order, so both ends name the group as
+//! their owner, and SIGKILL as their signal. The group inherits neither end, and its own use of
+//! SIGIO is unaffected. The kernel refers to the group itself and not to its id, so a reused id is
+//! harmless.
 //!
-//! A group exists only once its first process does. So that process is a shim, which [waits](wait_until_armed) before it executes the
-//! command. Otherwise a death in between would leave the command running.
+//! A group exists only once its first process does. So that process is a shim, which
+//! [waits](wait_until_armed) before it executes the command. Otherwise a death in between would
+//! leave the command running.
 //!
-//! The kernel ignores `CAP_KILL` here: the signal reaches the processes of this user, or all if that is root.
+//! The kernel ignores `CAP_KILL` here: the signal reaches the processes of this user, or all if
+//! that is root.
 
 use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};
@@ -52,7 +57,8 @@ pub(crate) fn release(shim: &mut ChildStdin) {
     let _ = shim.write_all(&[0]);
 }
 
-/// For a shim: waits for [`release`], and returns false if the parent has died before that. The rest of the input stays unread.
+/// For a shim: waits for [`release`], and returns false if the parent has died before that. The
+/// rest of the input stays unread.
 pub(crate) fn wait_until_armed() -> bool {
     retry_on_intr(|| read(io::stdin(), &mut [0])) == Ok(1)
 }

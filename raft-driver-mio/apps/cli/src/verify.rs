@@ -1,4 +1,5 @@
-//! `raft verify` checks a backup or a data directory with the code that `raft restore` or a start would run.
+//! `raft verify` checks a backup or a data directory with the code that `raft restore` or a start
+//! would run.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
@@ -24,8 +25,9 @@ const IMAGE_PREFIX: &[u8] = b"raftimg";
 
 /// Check a backup, or the data directory of a stopped node
 ///
-/// A backup is read as by raft restore. A data directory is read as by a start of the node, which needs as much memory, and all its
-/// checksums are verified. Nothing is changed, so it may be on a read-only file system. The node cannot start during the check.
+/// A backup is read as by raft restore. A data directory is read as by a start of the node, which
+/// needs as much memory, and all its checksums are verified. Nothing is changed, so it may be on a
+/// read-only file system. The node cannot start during the check.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Only the other members can tell that a whole data directory is an old copy.

@@ -1,8 +1,10 @@
 //! Rewords the remedies of a running node for an operator.
 //!
-//! A remedy in the library names a setting or a method, because a program that embeds it has neither our options nor our commands. Such
-//! remedies reach this binary as text, also from other processes: in the status of an embedded node, and in the responses of other
-//! members. So the names are replaced just before the text is printed. `tests/messages.rs` checks that every name is covered.
+//! A remedy in the library names a setting or a method, because a program that embeds it has
+//! neither our options nor our commands. Such remedies reach this binary as text, also from other
+//! processes: in the status of an embedded node, and in the responses of other members. So the
+//! names are replaced just before the text is printed. `tests/messages.rs` checks that every name
+//! is covered.
 //!
 //! The commands work on any node, but an embedded one has no options. So its settings keep their
 //! names.
@@ -27,7 +29,8 @@ impl Runner {
     }
 }
 
-/// What is no [`Setting`], and the option or command that does the same. A name comes before any other that it starts with.
+/// What is no [`Setting`], and the option or command that does the same. A name comes before any
+/// other that it starts with.
 const COMMANDS: [(&str, &str); 16] = [
     ("Start::Found", "--init"),
     ("Start::Join", "--join"),

@@ -1,4 +1,5 @@
-//! The integration tests of the binary form one program, so that it is linked once and the tests can wait concurrently.
+//! The integration tests of the binary form one program, so that it is linked once and the tests
+//! can wait concurrently.
 
 mod common;
 mod demo;

@@ -1,4 +1,5 @@
-//! Reports the tests that are compiled only on Linux as ignored, so that they are not left out silently.
+//! Reports the tests that are compiled only on Linux as ignored, so that they are not left out
+//! silently.
 #![cfg(not(target_os = "linux"))]
 
 macro_rules! skip {

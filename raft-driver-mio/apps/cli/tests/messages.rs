@@ -1,4 +1,5 @@
-//! The library's messages name no option or command of the binary, and the binary has its own word for each name that they use.
+//! The library's messages name no option or command of the binary, and the binary has its own word
+//! for each name that they use.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -37,7 +38,8 @@ const LIBRARY_ONLY: [&str; 14] = [
     "serde_json::value::Value",
 ];
 
-/// The string literals of a source file, except those of attributes, log targets and markers, which are no messages, and those of its tests.
+/// The string literals of a source file, except those of attributes, log targets and markers, which
+/// are no messages, and those of its tests.
 fn literals(source: &str) -> Vec<String> {
     let mut rest = source
         .split("#[cfg(test)]\nmod tests {")

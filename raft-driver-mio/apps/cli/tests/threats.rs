@@ -1,5 +1,5 @@
-//! Checks that threats.txt covers every threat of docs/reference/security.md with tests and faults that exist,
-//! and that no QUIC or TLS type is in the public API.
+//! Checks that threats.txt covers every threat of docs/reference/security.md with tests and faults
+//! that exist, and that no QUIC or TLS type is in the public API.
 
 use std::fs;
 use std::path::Path;
@@ -79,8 +79,8 @@ fn the_named_tests_and_faults_exist() {
     }
 }
 
-/// Otherwise every breaking release of those libraries would break our API. The compiler rejects `pub` on items that are not
-/// reachable from outside, so any `pub` is really public.
+/// Otherwise every breaking release of those libraries would break our API. The compiler rejects
+/// `pub` on items that are not reachable from outside, so any `pub` is really public.
 #[test]
 fn quic_and_tls_types_are_not_in_the_public_api() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -1,4 +1,5 @@
-//! Keeps docs/reference/troubleshooting.md in step with the warnings and errors that a node can log.
+//! Keeps docs/reference/troubleshooting.md in step with the warnings and errors that a node can
+//! log.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -63,7 +64,8 @@ fn logged_events() -> BTreeSet<String> {
     events.chain([LOGGER_EVENT.to_owned()]).collect()
 }
 
-/// The events that have a cause and a fix in a table of events, and either conditions or the statement that they have none.
+/// The events that have a cause and a fix in a table of events, and either conditions or the
+/// statement that they have none.
 fn documented_events() -> BTreeSet<String> {
     let paragraphs = include_str!("../../../docs/reference/troubleshooting.md").split("\n\n");
     let tables = paragraphs.filter(|text| text.starts_with("| event | cause | fix |"));

@@ -1,4 +1,5 @@
-//! Runs the commands of docs/manual/tutorial.md in one shell, and compares their output with the document.
+//! Runs the commands of docs/manual/tutorial.md in one shell, and compares their output with the
+//! document.
 #![cfg(target_os = "linux")]
 
 use std::io::Write;
@@ -37,7 +38,8 @@ fn steps(document: &str) -> Vec<Step<'_>> {
     steps
 }
 
-/// A shell in an empty directory. It has its own process group, so that the nodes can be killed with it.
+/// A shell in an empty directory. It has its own process group, so that the nodes can be killed
+/// with it.
 struct Shell {
     process: Process,
     stdout: Lines,

@@ -1,6 +1,8 @@
-//! The format of `raft backup`: one line of JSON per key, and a final line with their count and checksum.
+//! The format of `raft backup`: one line of JSON per key, and a final line with their count and
+//! checksum.
 //!
-//! The first key's line also names the cluster. Earlier releases ignore an unknown field there, but would reject one in the final line.
+//! The first key's line also names the cluster. Earlier releases ignore an unknown field there, but
+//! would reject one in the final line.
 
 use std::fmt;
 use std::io::{self, BufRead, Read, Write};
@@ -53,7 +55,8 @@ impl<'de> Visitor<'de> for TextVisitor {
     }
 }
 
-/// A `u64` whose error does not quote a string that it finds instead. With escapes, that could take six times the size of the line.
+/// A `u64` whose error does not quote a string that it finds instead. With escapes, that could take
+/// six times the size of the line.
 struct Number(u64);
 
 impl<'de> Deserialize<'de> for Number {
@@ -142,7 +145,8 @@ pub fn cluster_of(input: impl BufRead) -> Option<u64> {
 pub struct Summary {
     keys: u64,
     crc32: u32,
-    /// The store's `fencing_term`, and the checksum of its digits. Older stores and backups have neither.
+    /// The store's `fencing_term`, and the checksum of its digits. Older stores and backups have
+    /// neither.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     term: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -192,7 +196,8 @@ impl Summary {
     }
 }
 
-/// Reads a backup. The checksum ignores what editors may add: a byte order mark, CRs and empty lines.
+/// Reads a backup. The checksum ignores what editors may add: a byte order mark, CRs and empty
+/// lines.
 pub struct Reader<R> {
     input: R,
     seen: Summary,
@@ -212,7 +217,8 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    /// Returns the next key, or `None` at the end of an intact backup. No key is verified until then.
+    /// Returns the next key, or `None` at the end of an intact backup. No key is verified until
+    /// then.
     pub fn entry(&mut self) -> io::Result<Option<Entry>> {
         let Some(line) = self.line()? else {
             return Err(self.damaged("the checksum is missing"));

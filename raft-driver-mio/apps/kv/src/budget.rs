@@ -1,7 +1,8 @@
-//! Limits the cost of a command. The cost is counted rather than timed, so that every member rejects the same commands.
+//! Limits the cost of a command. The cost is counted rather than timed, so that every member
+//! rejects the same commands.
 //!
-//! One step is the work of comparing one byte with a pattern. The costs decide what a log entry does, so changing one requires a new store
-//! version.
+//! One step is the work of comparing one byte with a pattern. The costs decide what a log entry
+//! does, so changing one requires a new store version.
 
 use super::bytes::Bytes;
 use super::limits::{MAX_REPLY_BYTES, limit_exceeded};

@@ -1,4 +1,5 @@
-//! Keys and values. The state, its snapshots and unsent replies share these bytes instead of copying them.
+//! Keys and values. The state, its snapshots and unsent replies share these bytes instead of
+//! copying them.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -10,16 +11,19 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::map::Ranked;
 
-/// The longest string that is stored inline, in the space that a pointer to it would otherwise occupy.
+/// The longest string that is stored inline, in the space that a pointer to it would otherwise
+/// occupy.
 pub(crate) const MAX_INLINE_BYTES: usize = 22;
 
-/// The size of a cache line, and how many of a value's lines are [touched](Bytes::touch). The CPU prefetches later ones by itself.
+/// The size of a cache line, and how many of a value's lines are [touched](Bytes::touch). The CPU
+/// prefetches later ones by itself.
 const CACHE_LINE_BYTES: usize = 64;
 const TOUCHED_LINES: usize = 5;
 
 /// An allocation may be unused for up to one part in this many.
 const SPARE_FRACTION: usize = 4;
-/// A shorter value gets no spare bytes when it is appended to, because copying it costs less than the rest of the command.
+/// A shorter value gets no spare bytes when it is appended to, because copying it costs less than
+/// the rest of the command.
 const MIN_BYTES_WITH_SPARE: usize = 4096;
 
 /// An immutable byte string, such as a value. Cloning it does not allocate.
@@ -28,14 +32,16 @@ pub struct Bytes(Repr);
 
 #[derive(Clone)]
 enum Repr {
-    /// The length and the bytes. Short keys, counters and tokens need no allocation, and cause no additional cache miss.
+    /// The length and the bytes. Short keys, counters and tokens need no allocation, and cause no
+    /// additional cache miss.
     Inline(u8, [u8; MAX_INLINE_BYTES]),
-    /// How many bytes at the end of the allocation are [unused](Bytes::overwrite), and the allocation.
+    /// How many bytes at the end of the allocation are [unused](Bytes::overwrite), and the
+    /// allocation.
     Shared(u32, Arc<[u8]>),
 }
 
-/// Which values keep the allocation of the value that they replace. A shorter one would otherwise move to another size class of the
-/// allocator, which cannot use the memory that it leaves.
+/// Which values keep the allocation of the value that they replace. A shorter one would otherwise
+/// move to another size class of the allocator, which cannot use the memory that it leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reuse {
     /// Those that leave at most a quarter of it unused.
@@ -53,7 +59,8 @@ impl Bytes {
         }
     }
 
-    /// Loads the start of an allocated string into the CPU cache. Pass the result to `black_box`, or the loads are optimized away.
+    /// Loads the start of an allocated string into the CPU cache. Pass the result to `black_box`,
+    /// or the loads are optimized away.
     #[inline(always)]
     pub(crate) fn touch(&self) -> u8 {
         match &self.0 {
@@ -65,8 +72,8 @@ impl Bytes {
         }
     }
 
-    /// Replaces the content, in the same allocation if `reuse` allows it. If only a clone prevents that, this returns the old string, so
-    /// that the caller can try again once the clone is gone.
+    /// Replaces the content, in the same allocation if `reuse` allows it. If only a clone prevents
+    /// that, this returns the old string, so that the caller can try again once the clone is gone.
     pub(crate) fn overwrite(&mut self, new: Bytes, reuse: Reuse) -> Option<Bytes> {
         let (Repr::Shared(unused, old), Repr::Shared(..)) = (&mut self.0, &new.0) else {
             *self = new;
@@ -88,7 +95,8 @@ impl Bytes {
         None
     }
 
-    /// Appends in place if possible. Otherwise a large string gets spare bytes, so that the time to build it grows only with its length.
+    /// Appends in place if possible. Otherwise a large string gets spare bytes, so that the time to
+    /// build it grows only with its length.
     pub(crate) fn append(&mut self, more: &[u8], reuse: Reuse) {
         let before = self.len();
         let length = self.len() + more.len();
@@ -231,8 +239,8 @@ impl<'de> Deserialize<'de> for Bytes {
 
 /// A key in the store.
 ///
-/// Keys are ordered by their hash. A single number can therefore serve as the cursor from which `SCAN` resumes, and most comparisons do not
-/// have to follow a pointer to the name.
+/// Keys are ordered by their hash. A single number can therefore serve as the cursor from which
+/// `SCAN` resumes, and most comparisons do not have to follow a pointer to the name.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "Bytes")]
 pub(crate) struct Key {

@@ -57,7 +57,8 @@ impl Call<'_> {
         integer(self.arguments.at(position)).ok_or(Reply::NO_INTEGER)
     }
 
-    /// Parses the argument at `position` as a positive expiry time. `unit` is one of `EX`, `PX`, `EXAT` and `PXAT`.
+    /// Parses the argument at `position` as a positive expiry time. `unit` is one of `EX`, `PX`,
+    /// `EXAT` and `PXAT`.
     pub(crate) fn time(&self, position: usize, unit: &str) -> Parsed<Expiry> {
         let expiry = self.any_time(position, unit)?;
         if self.integer(position)? <= 0 {

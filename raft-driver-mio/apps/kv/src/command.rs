@@ -1,7 +1,8 @@
 //! Parsed commands: writes, which go into the log, and reads.
 //!
-//! These types are stored in the log and in snapshots of client sessions, so they follow the rules under "When types change" in the
-//! documentation of `raft-replica`. The serialized names are single letters, because every member writes them to disk with each entry.
+//! These types are stored in the log and in snapshots of client sessions, so they follow the rules
+//! under "When types change" in the documentation of `raft-replica`. The serialized names are
+//! single letters, because every member writes them to disk with each entry.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,25 +12,27 @@ use super::reply::Reply;
 /// A batch of client commands that share one log entry. An empty batch only removes expired keys.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Command {
-    /// The memory and value limits of the member that proposed the entry. Storing them in the entry makes all members agree on its effect,
-    /// even if they are configured with different limits.
+    /// The memory and value limits of the member that proposed the entry. Storing them in the entry
+    /// makes all members agree on its effect, even if they are configured with different limits.
     ///
-    /// An empty batch with a memory limit [announces](super::Store::announcement) the capacity of the node whose id is in `value`. One
-    /// with only a `value` [reports](super::pressure) that a node is short of memory. A new field would stop the members of an older
-    /// release.
+    /// An empty batch with a memory limit [announces](super::Store::announcement) the capacity of
+    /// the node whose id is in `value`. One with only a `value` [reports](super::pressure) that a
+    /// node is short of memory. A new field would stop the members of an older release.
     #[serde(rename = "m")]
     pub(crate) memory: u64,
     #[serde(rename = "v")]
     pub(crate) value: u64,
     #[serde(rename = "w")]
     pub(crate) writes: Vec<Write>,
-    /// The approximate size in memory. It is not serialized, so it is only valid until the command is proposed.
+    /// The approximate size in memory. It is not serialized, so it is only valid until the command
+    /// is proposed.
     #[serde(skip)]
     pub(crate) size: usize,
 }
 
 impl Command {
-    /// Appends the command of another client of this member. Its replies follow those of the existing commands.
+    /// Appends the command of another client of this member. Its replies follow those of the
+    /// existing commands.
     pub fn append(&mut self, mut other: Command) {
         self.memory = other.memory;
         self.value = other.value;
@@ -37,8 +40,8 @@ impl Command {
         self.size += other.size;
     }
 
-    /// The number of replies that this command produces. If the replies are very large, the last commands do not run and their replies are
-    /// missing.
+    /// The number of replies that this command produces. If the replies are very large, the last
+    /// commands do not run and their replies are missing.
     pub fn answers(&self) -> usize {
         self.writes.len()
     }
@@ -53,13 +56,15 @@ impl Command {
     }
 }
 
-/// An operation that goes into the log. Each variant replies like the Redis command that its comment names.
+/// An operation that goes into the log. Each variant replies like the Redis command that its
+/// comment names.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Write {
     /// `SET`
     #[serde(rename = "S")]
     Set(Set),
-    /// `MSET`. With a condition it sets all keys or none, which implements `MSETNX` and the locks of some libraries.
+    /// `MSET`. With a condition it sets all keys or none, which implements `MSETNX` and the locks
+    /// of some libraries.
     #[serde(rename = "M")]
     SetMany {
         #[serde(rename = "p")]
@@ -126,7 +131,8 @@ pub(crate) enum Write {
         watched: Vec<(Key, Version)>,
         #[serde(rename = "s")]
         steps: Vec<Write>,
-        /// If the steps implement a script, how its result follows from theirs. Only the connection needs that, so it is not stored.
+        /// If the steps implement a script, how its result follows from theirs. Only the connection
+        /// needs that, so it is not stored.
         #[serde(skip)]
         script: Option<Returns>,
     },
@@ -172,7 +178,8 @@ pub(crate) struct Set {
 /// What a script returns.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Returns {
-    /// The results if the lock is missing, held by another client, held by the caller, and held by the caller without an expiry.
+    /// The results if the lock is missing, held by another client, held by the caller, and held by
+    /// the caller without an expiry.
     Lock(Box<[Reply; 4]>),
     /// The new value, or nil if the key is missing.
     Counter,
@@ -249,7 +256,8 @@ pub(crate) enum Only {
 pub(crate) struct Version {
     #[serde(rename = "e")]
     pub(crate) exists: bool,
-    /// The last entry that changed the key. For a missing key, an entry after which the key has not been created.
+    /// The last entry that changed the key. For a missing key, an entry after which the key has not
+    /// been created.
     #[serde(rename = "i")]
     pub(crate) index: u64,
 }
@@ -322,8 +330,8 @@ impl Write {
         }
     }
 
-    /// Whether this write can only delete data, and so is allowed on a full disk. `RAFT ONCE` and `PUBLISH` do not qualify, because they
-    /// store a reply or a message.
+    /// Whether this write can only delete data, and so is allowed on a full disk. `RAFT ONCE` and
+    /// `PUBLISH` do not qualify, because they store a reply or a message.
     pub(crate) fn shrinks(&self) -> bool {
         match self {
             Write::Delete { .. } | Write::Take { .. } | Write::Flush | Write::Read(_) => true,
@@ -335,8 +343,8 @@ impl Write {
         }
     }
 
-    /// The total size of the values that multi-key writes set. It can exceed the size of the request, because a lock script sends its token
-    /// once and sets it for every key.
+    /// The total size of the values that multi-key writes set. It can exceed the size of the
+    /// request, because a lock script sends its token once and sets it for every key.
     pub(crate) fn values(&self) -> usize {
         match self {
             Write::SetMany { pairs, .. } => pairs.iter().map(|(_, value)| value.len()).sum(),
@@ -348,8 +356,8 @@ impl Write {
 }
 
 impl Read {
-    /// Whether this read must stay out of the log even between two writes, either because every member would repeat an expensive search, or
-    /// because its reply differs between members.
+    /// Whether this read must stay out of the log even between two writes, either because every
+    /// member would repeat an expensive search, or because its reply differs between members.
     pub(crate) fn is_local(&self) -> bool {
         match self {
             Read::Scan { .. } | Read::Keys(_) | Read::Info(_) => true,

@@ -1,17 +1,20 @@
 //! Detects that a member is partitioned from the cluster.
 //!
-//! A partitioned member receives no changes, but neither does a member of an idle cluster. A periodic linearizable read distinguishes the
-//! two, so that a client that waits for changes does not wait on a partitioned member forever.
+//! A partitioned member receives no changes, but neither does a member of an idle cluster. A
+//! periodic linearizable read distinguishes the two, so that a client that waits for changes does
+//! not wait on a partitioned member forever.
 
 use std::time::Duration;
 
 use raft_replica::Refusal;
 
-/// Clients are guaranteed an error within 30 seconds. The remaining 5 seconds allow for the intervals between the driver's calls.
+/// Clients are guaranteed an error within 30 seconds. The remaining 5 seconds allow for the
+/// intervals between the driver's calls.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// Tracks whether a member still receives all changes. A driver polls it once a second while any client [needs
-/// contact](super::Connection::needs_contact). All times come from one monotonic clock.
+/// Tracks whether a member still receives all changes. A driver polls it once a second while any
+/// client [needs contact](super::Connection::needs_contact). All times come from one monotonic
+/// clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Contact {
     asked: Option<Duration>,
@@ -19,7 +22,8 @@ pub struct Contact {
 }
 
 impl Contact {
-    /// Returns whether to start a read, as for [`Next::Read`](super::Next::Read). Pass its outcome to [`answer`](Contact::answer).
+    /// Returns whether to start a read, as for [`Next::Read`](super::Next::Read). Pass its outcome
+    /// to [`answer`](Contact::answer).
     pub fn ask(&mut self, now: Duration) -> bool {
         let is_new = self.asked.is_none();
         self.asked.get_or_insert(now);
@@ -32,7 +36,8 @@ impl Contact {
         self.refusal = outcome.err();
     }
 
-    /// Returns the reason to [cut off](super::Connection::cut_off) the clients, if contact has been lost.
+    /// Returns the reason to [cut off](super::Connection::cut_off) the clients, if contact has been
+    /// lost.
     pub fn lost(&self, now: Duration) -> Option<Refusal> {
         let is_late = self
             .asked

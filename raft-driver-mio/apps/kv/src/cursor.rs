@@ -1,7 +1,8 @@
 //! Reads MessagePack of a known layout from memory, without the overhead of serde.
 //!
-//! The reader of snapshots accepts only the forms that serde writes, and leaves a key of any other form to serde. The fuzz target
-//! `decoders` checks that it agrees with serde on what it does accept.
+//! The reader of snapshots accepts only the forms that serde writes, and leaves a key of any other
+//! form to serde. The fuzz target `decoders` checks that it agrees with serde on what it does
+//! accept.
 
 use rmp::Marker;
 

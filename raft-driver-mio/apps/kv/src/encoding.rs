@@ -5,7 +5,8 @@ use std::io::{self, Read, Write};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-/// The store's own values nest only a few levels. Serde is recursive, so a damaged file must not decide the depth.
+/// The store's own values nest only a few levels. Serde is recursive, so a damaged file must not
+/// decide the depth.
 const MAX_DEPTH: usize = 256;
 
 /// Encodes a value with its field names, so that a newer version can read what an older one wrote.

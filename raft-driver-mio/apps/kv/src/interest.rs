@@ -1,14 +1,17 @@
-//! Describes the changes that a client waits for, so that the service can leave it alone while other keys change.
+//! Describes the changes that a client waits for, so that the service can leave it alone while
+//! other keys change.
 
 use super::bytes::Bytes;
 use super::store::escape;
 
-/// The prefixes of the two channels on which a change of a key is announced. The first is followed by the key, the second by the event.
+/// The prefixes of the two channels on which a change of a key is announced. The first is followed
+/// by the key, the second by the event.
 pub(crate) const KEYSPACE_CHANNEL: &[u8] = b"__keyspace@0__:";
 pub(crate) const KEYEVENT_CHANNEL: &[u8] = b"__keyevent@0__:";
 
-/// A client that waits for more names than this, or for a longer name, is woken by every change of that topic. This bounds the memory of
-/// its interests, and the work of updating them with each `SUBSCRIBE`.
+/// A client that waits for more names than this, or for a longer name, is woken by every change of
+/// that topic. This bounds the memory of its interests, and the work of updating them with each
+/// `SUBSCRIBE`.
 const MAX_PATTERNS: usize = 256;
 const MAX_PATTERN_BYTES: usize = 4 * 1024;
 

@@ -1,16 +1,19 @@
 //! A replicated key/value store that speaks the Redis protocol.
 //!
-//! Pass a [`Store`] to `raft_driver_mio::replicate`, and then call `serve` on each member. The `raft` binary does that with its option
-//! `--kv`. The repository's `raft-driver-mio/docs/reference/kv.md` describes the commands and their guarantees.
+//! Pass a [`Store`] to `raft_driver_mio::replicate`, and then call `serve` on each member. The
+//! `raft` binary does that with its option `--kv`. The repository's
+//! `raft-driver-mio/docs/reference/kv.md` describes the commands and their guarantees.
 //!
-//! Only the server performs I/O. It is the default feature `server`, and exists only on Unix. Everything else is pure, so the simulator and
-//! your own runtime can run it. [`Store`] is the state machine, and a [`Service`] serves it to all clients of a member, with a
-//! [`Connection`] for each.
+//! Only the server performs I/O. It is the default feature `server`, and exists only on Unix.
+//! Everything else is pure, so the simulator and your own runtime can run it. [`Store`] is the
+//! state machine, and a [`Service`] serves it to all clients of a member, with a [`Connection`] for
+//! each.
 //!
 //! # Log events
 //!
-//! The `tracing` targets of the store begin with `raft_replica::kv`, and those of its server with `raft_driver_mio::kv`. They do not follow
-//! the paths of the modules, because users' filters name them.
+//! The `tracing` targets of the store begin with `raft_replica::kv`, and those of its server with
+//! `raft_driver_mio::kv`. They do not follow the paths of the modules, because users' filters name
+//! them.
 
 pub mod backup;
 mod budget;

@@ -1,6 +1,8 @@
-//! An ordered map that is cloned in constant time, so that taking a snapshot does not block commands.
+//! An ordered map that is cloned in constant time, so that taking a snapshot does not block
+//! commands.
 //!
-//! It is a copy-on-write B+ tree. A clone shares all nodes, and an update copies only the shared nodes on its path from the root.
+//! It is a copy-on-write B+ tree. A clone shares all nodes, and an update copies only the shared
+//! nodes on its path from the root.
 
 mod items;
 #[cfg(test)]
@@ -58,7 +60,8 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         }
     }
 
-    /// Returns the stored key and its value. Copies the shared nodes on the path, even if the key is missing.
+    /// Returns the stored key and its value. Copies the shared nodes on the path, even if the key
+    /// is missing.
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<(&K::Rest, &mut V)> {
         let mut node = &mut self.root;
         let key = key.parts();
@@ -76,14 +79,15 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         }
     }
 
-    /// For each of the first [`LOOKUP_BATCH`] ranks, finds an entry with that rank or a nearby one. The searches descend in lockstep, so
-    /// that their cache misses overlap.
+    /// For each of the first [`LOOKUP_BATCH`] ranks, finds an entry with that rank or a nearby one.
+    /// The searches descend in lockstep, so that their cache misses overlap.
     pub(crate) fn near(&self, ranks: &[u64]) -> [Option<&(K::Rest, V)>; LOOKUP_BATCH] {
         let mut nodes = [&self.root; LOOKUP_BATCH];
         let mut found = [None; LOOKUP_BATCH];
         let mut is_done = ranks.is_empty();
         while !is_done {
-            // A CPU looks only some 200 instructions ahead, so the loads of all searches overlap only in a loop that does nothing else.
+            // A CPU looks only some 200 instructions ahead, so the loads of all searches overlap
+            // only in a loop that does nothing else.
             let touch = |sum, node: &&Node<K::Rest, V>| match node {
                 Node::Branch(children) => sum ^ children.touch(),
                 Node::Leaf(entries) => sum ^ entries.touch(),
@@ -131,7 +135,8 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         old
     }
 
-    /// Frees about `count` entries of a map that is no longer read. Returns the unused part of `count`.
+    /// Frees about `count` entries of a map that is no longer read. Returns the unused part of
+    /// `count`.
     pub(crate) fn free(&mut self, mut count: usize) -> usize {
         while count > 0 && self.len > 0 {
             count = count.saturating_sub(self.len.min(MAX_ITEMS));
@@ -142,8 +147,9 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         count
     }
 
-    /// Visits the ranks and the entries of each leaf in order, and releases the leaf right after visiting it. The clone for a snapshot therefore retains only the old
-    /// values that it has not written yet.
+    /// Visits the ranks and the entries of each leaf in order, and releases the leaf right after
+    /// visiting it. The clone for a snapshot therefore retains only the old values that it has not
+    /// written yet.
     pub(crate) fn consume<E>(
         self,
         mut visit: impl FnMut(&[u64], &[(K::Rest, V)]) -> Result<(), E>,
@@ -263,7 +269,8 @@ fn merge<K: Ord + Clone, V: Clone>(children: &mut Items<K, Node<K, V>>, left: us
     }
 }
 
-/// Iterates in key order. An item has the rank of a key, the [rest](Ranked::Rest) of the key, and the value.
+/// Iterates in key order. An item has the rank of a key, the [rest](Ranked::Rest) of the key, and
+/// the value.
 pub(crate) struct Iter<'a, K, V> {
     /// The unvisited children at each level, from the root down.
     branches: Vec<std::slice::Iter<'a, (K, Node<K, V>)>>,

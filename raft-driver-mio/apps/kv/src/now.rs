@@ -9,7 +9,8 @@ use raft_core::NodeId;
 pub struct Now<'a> {
     /// The time since the Unix epoch, for commands such as `TIME` and `EXPIREAT`.
     pub unix: Duration,
-    /// The cluster time: the latest one that the member has learned, from an entry or from its leader, plus the time elapsed since.
+    /// The cluster time: the latest one that the member has learned, from an entry or from its
+    /// leader, plus the time elapsed since.
     pub cluster: Duration,
     /// The members, for clients that discover the leader with `SENTINEL`.
     pub members: Option<&'a Members>,
@@ -22,7 +23,8 @@ pub struct Members {
     pub cluster: String,
     /// The host and the port of the store on each member.
     pub addresses: Vec<(String, u16)>,
-    /// The index of the leader in `addresses`. Every member accepts every command, but the leader has the lowest latency.
+    /// The index of the leader in `addresses`. Every member accepts every command, but the leader
+    /// has the lowest latency.
     pub leader: usize,
 }
 
@@ -32,9 +34,11 @@ pub struct Members {
 pub enum Leader {
     /// This node leads. Subscribers of `+switch-master` are told whenever it changes.
     Known(NodeId),
-    /// An election is in progress. Subscribers are told nothing, because this member may be the one that is cut off.
+    /// An election is in progress. Subscribers are told nothing, because this member may be the one
+    /// that is cut off.
     #[default]
     Pending,
-    /// There has been no leader for longer than an election takes. The master is reported as down, so that clients ask another member.
+    /// There has been no leader for longer than an election takes. The master is reported as down,
+    /// so that clients ask another member.
     Lost,
 }

@@ -310,7 +310,8 @@ pub(crate) fn scan(call: &Call) -> Parsed<Read> {
     Ok(Read::Scan {
         cursor,
         count: count as u64,
-        // All values are strings. For any other type, use an empty character class, which matches no key.
+        // All values are strings. For any other type, use an empty character class, which matches
+        // no key.
         pattern: if has_strings { pattern } else { "[]".into() },
     })
 }

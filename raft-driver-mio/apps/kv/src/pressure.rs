@@ -1,9 +1,11 @@
 //! Tells all members that the process of one is nearly out of memory.
 //!
-//! The size of the data does not show that: after scattered deletes or changes of length, the remaining values pin pages that values of
-//! other sizes cannot use. So each member watches its resident memory, and reports a *shortage* in the log. Every member then
-//! [refuses](super::screen) the writes that need new memory, instead of proposing them. The outcome of an entry never depends on a report,
-//! so the replicas stay equal, also with a release that applies a report as an empty batch.
+//! The size of the data does not show that: after scattered deletes or changes of length, the
+//! remaining values pin pages that values of other sizes cannot use. So each member watches its
+//! resident memory, and reports a *shortage* in the log. Every member then [refuses](super::screen)
+//! the writes that need new memory, instead of proposing them. The outcome of an entry never
+//! depends on a report, so the replicas stay equal, also with a release that applies a report as an
+//! empty batch.
 //!
 //! A backup or a scan makes even the remaining writes take memory, because each copies a part of
 //! the keys. So closer to the limit, the member ends its own scans. That needs no report.
@@ -24,8 +26,8 @@ const TARGET: &str = "raft_replica::kv::pressure";
 const SHORT_PERCENT: u64 = 90;
 /// It ends below this one, so that writes do not resume for every freed page.
 const RECOVERED_PERCENT: u64 = 85;
-/// During a shortage, retained values may take this share of the memory that was left. The rest is for the writes that are in flight when
-/// they are reported.
+/// During a shortage, retained values may take this share of the memory that was left. The rest is
+/// for the writes that are in flight when they are reported.
 const RETAINED_PERCENT: u64 = 25;
 /// Scans end at this share of the limit. It is fixed, because an ended scan leaves its pages
 /// resident, so a limit on growth would let each further one get closer to the kernel's.
@@ -56,7 +58,8 @@ pub struct MemoryGuard {
     node: NodeId,
     severity: Option<Severity>,
     allows_scans: bool,
-    /// The resident memory at the beginning of the shortage, or when the store last retained no old values.
+    /// The resident memory at the beginning of the shortage, or when the store last retained no old
+    /// values.
     baseline: u64,
     /// The latest report, and its time.
     reported: Option<(Severity, Duration)>,
@@ -84,8 +87,8 @@ impl MemoryGuard {
         self.allows_scans
     }
 
-    /// Takes a measurement in bytes, and returns the time until the next one. `retains_old_values` asks
-    /// [the store](super::Store::retains_old_values).
+    /// Takes a measurement in bytes, and returns the time until the next one. `retains_old_values`
+    /// asks [the store](super::Store::retains_old_values).
     pub fn check(
         &mut self,
         resident: u64,
@@ -122,7 +125,8 @@ impl MemoryGuard {
         MIN_CHECK_INTERVAL
     }
 
-    /// The report to propose, if one is due at this time of a monotonic clock. Call it after each measurement while there is a leader.
+    /// The report to propose, if one is due at this time of a monotonic clock. Call it after each
+    /// measurement while there is a leader.
     pub fn report(&mut self, now: Duration) -> Option<Command> {
         let severity = self.severity?;
         let covers = |(reported, at)| reported >= severity && now < at + RENEWAL_INTERVAL;
@@ -149,7 +153,8 @@ pub(crate) struct Shortage {
     until: Duration,
 }
 
-/// The latest report of each severity. Snapshots omit them, because they are renewed within a second.
+/// The latest report of each severity. Snapshots omit them, because they are renewed within a
+/// second.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shortages {
     short: Option<Shortage>,

@@ -40,7 +40,8 @@ pub enum Reply {
     /// Several consecutive replies to one command.
     #[serde(rename = "C")]
     Several(Vec<Reply>),
-    /// An error. The text starts with a code, such as `ERR`. The command had no effect, unless the text says that it may have run.
+    /// An error. The text starts with a code, such as `ERR`. The command had no effect, unless the
+    /// text says that it may have run.
     #[serde(rename = "E")]
     Error(Cow<'static, str>),
 }
@@ -87,8 +88,8 @@ impl Reply {
         content + 16
     }
 
-    /// Appends the encoded reply to `output`. `version` is the RESP version, 2 or 3. This can also encode a request, which is an array of
-    /// [`Reply::Bytes`].
+    /// Appends the encoded reply to `output`. `version` is the RESP version, 2 or 3. This can also
+    /// encode a request, which is an array of [`Reply::Bytes`].
     pub fn write(&self, version: u8, output: &mut Vec<u8>) {
         let is_new = version >= 3;
         match self {
@@ -149,7 +150,8 @@ pub(crate) fn write_bytes(output: &mut Vec<u8>, kind: u8, prefix: &str, bytes: &
     output.extend(b"\r\n");
 }
 
-/// Replaces line breaks with spaces. An error may quote client input, and a line break would terminate the reply early.
+/// Replaces line breaks with spaces. An error may quote client input, and a line break would
+/// terminate the reply early.
 fn write_line(output: &mut Vec<u8>, kind: u8, text: &str) {
     output.push(kind);
     let is_break = |byte| matches!(byte, b'\r' | b'\n');

@@ -1,12 +1,14 @@
 //! An incremental parser for RESP requests.
 //!
-//! A request is either an array of bulk strings or an inline command, which is a line of words. Requests are never nested.
+//! A request is either an array of bulk strings or an inline command, which is a line of words.
+//! Requests are never nested.
 
 use std::borrow::Cow;
 
 use super::limits::Limits;
 
-/// The maximum length of a line. Libraries send only short lines, and inline commands are typed by hand.
+/// The maximum length of a line. Libraries send only short lines, and inline commands are typed by
+/// hand.
 const MAX_LINE_BYTES: usize = 64 * 1024;
 
 /// The longest bulk string that Redis accepts.
@@ -58,7 +60,8 @@ impl Arguments {
         self.bytes.len() + 4 * self.ends.len()
     }
 
-    /// The size in memory after parsing, when each argument has its own allocation. The fixed size of a step covers the first few.
+    /// The size in memory after parsing, when each argument has its own allocation. The fixed size
+    /// of a step covers the first few.
     pub(crate) fn parsed_size(&self) -> usize {
         self.size() + 96 * self.len().saturating_sub(8)
     }
@@ -79,7 +82,8 @@ impl Arguments {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     Command(Arguments),
-    /// A request that exceeds the size limit. Only the start of its name was kept. Parsing can continue with the next request.
+    /// A request that exceeds the size limit. Only the start of its name was kept. Parsing can
+    /// continue with the next request.
     TooLarge(Vec<u8>),
     /// A protocol error. The connection closes after reporting it.
     Broken(String),
@@ -269,7 +273,8 @@ pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     })
 }
 
-/// Splits an inline command into words, which may be quoted. Returns `None` if the quotes are unbalanced.
+/// Splits an inline command into words, which may be quoted. Returns `None` if the quotes are
+/// unbalanced.
 fn split(line: &[u8]) -> Option<Arguments> {
     let mut words = Arguments::default();
     let mut rest = line;

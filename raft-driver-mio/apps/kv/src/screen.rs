@@ -1,8 +1,10 @@
-//! Decides which writes may enter the log during a [shortage of memory](super::pressure): those that need no new memory.
+//! Decides which writes may enter the log during a [shortage of memory](super::pressure): those
+//! that need no new memory.
 //!
-//! Reads, deletes, lock renewals, counters and values that are no longer than the old ones continue. The decision is made before the
-//! proposal, because a refused write in the log would itself take memory, and because every release must apply an entry alike. A write can
-//! therefore still race with a delete, but it then takes no more than its key has just freed.
+//! Reads, deletes, lock renewals, counters and values that are no longer than the old ones
+//! continue. The decision is made before the proposal, because a refused write in the log would
+//! itself take memory, and because every release must apply an entry alike. A write can therefore
+//! still race with a delete, but it then takes no more than its key has just freed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -104,7 +106,8 @@ impl<'a> Screen<'a> {
     /// Whether `value` can take the place of the key's current one.
     fn fits(&mut self, key: &Key, value: &Bytes, when: &When) -> bool {
         let old = match when {
-            // The write replaces this value or none, so the renewal of a lock that was lost gets its usual reply.
+            // The write replaces this value or none, so the renewal of a lock that was lost gets
+            // its usual reply.
             When::Equal(old) => Some(old),
             _ => self.store.value(key),
         };

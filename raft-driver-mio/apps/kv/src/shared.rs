@@ -21,10 +21,12 @@ use super::store::{Garbage, Keys, Store, micros};
 /// How many keys one call of [`Shared::tidy`] frees.
 const KEYS_FREED_PER_CALL: usize = 5_000;
 
-/// How many discarded views of the keys may wait to be freed incrementally. Any further view is freed immediately.
+/// How many discarded views of the keys may wait to be freed incrementally. Any further view is
+/// freed immediately.
 const MAX_DISCARDED_VIEWS: usize = 16;
 
-/// The clock, counters and script cache that a member's connections share. See [`Connection::sharing`](super::Connection::sharing).
+/// The clock, counters and script cache that a member's connections share. See
+/// [`Connection::sharing`](super::Connection::sharing).
 #[derive(Debug, Default)]
 pub struct Shared {
     /// The uptime in microseconds plus one, or 0 if the driver does not set it.
@@ -102,8 +104,9 @@ impl Counter {
 }
 
 impl Shared {
-    /// Sets the time since the server started, measured on a monotonic clock. Call it before serving a connection. Otherwise timeouts use
-    /// [`Now::cluster`], which can move backwards when the leader changes.
+    /// Sets the time since the server started, measured on a monotonic clock. Call it before
+    /// serving a connection. Otherwise timeouts use [`Now::cluster`], which can move backwards when
+    /// the leader changes.
     pub fn set_uptime(&self, uptime: Duration) {
         self.uptime.store(micros(uptime) + 1, Relaxed);
     }
@@ -136,12 +139,14 @@ impl Shared {
         lock(&self.load).version == 1
     }
 
-    /// Returns the scripts that were rejected since the last call, for logging. If there were many, only the first few are kept.
+    /// Returns the scripts that were rejected since the last call, for logging. If there were many,
+    /// only the first few are kept.
     pub fn take_refused_scripts(&self) -> Vec<RefusedScript> {
         std::mem::take(&mut self.scripts().unreported)
     }
 
-    /// Frees some of the old values that finished scans have left behind. Call it every few milliseconds.
+    /// Frees some of the old values that finished scans have left behind. Call it every few
+    /// milliseconds.
     pub fn tidy(&self) {
         Garbage::free(&mut lock(&self.garbage), KEYS_FREED_PER_CALL);
     }

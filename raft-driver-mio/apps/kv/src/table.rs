@@ -14,7 +14,8 @@ pub(crate) struct Spec {
     code: u128,
     /// The number of arguments, including the name. As in Redis, `-n` means at least `n`.
     pub(crate) arity: i8,
-    /// The positions of the first and last key, and the step between keys. A negative position counts from the end.
+    /// The positions of the first and last key, and the step between keys. A negative position
+    /// counts from the end.
     pub(crate) keys: (i8, i8, i8),
     pub(crate) kind: Kind,
 }
@@ -257,7 +258,8 @@ static UNSUPPORTED: &[(&[&str], &str)] = &[
 
 /// A hint for the error about an unknown command.
 pub(crate) fn suggestion(name: &[u8]) -> String {
-    // The client chooses the length of the name, and the cost of the edit distance grows with it. No command has 32 letters.
+    // The client chooses the length of the name, and the cost of the edit distance grows with it.
+    // No command has 32 letters.
     let name = String::from_utf8_lossy(&name[..name.len().min(32)]).to_ascii_lowercase();
     let mut unsupported = UNSUPPORTED.iter();
     if let Some((_, instead)) = unsupported.find(|(names, _)| names.contains(&name.as_str())) {
@@ -286,7 +288,8 @@ pub(crate) fn once(arguments: &Arguments) -> Parsed<(ParseWrite, Arguments)> {
     }
 }
 
-/// `RAFT INDEX key`, `RAFT LAST`, `RAFT RAISE term` and `RAFT ONCE id command`. The connection runs `RAFT SCAN`, except in a transaction.
+/// `RAFT INDEX key`, `RAFT LAST`, `RAFT RAISE term` and `RAFT ONCE id command`. The connection runs
+/// `RAFT SCAN`, except in a transaction.
 fn raft(call: &Call) -> Parsed<Write> {
     match (call.len(), call.word(1).as_str()) {
         (3, "INDEX") => Ok(Write::Read(Read::Index(call.key(2)))),

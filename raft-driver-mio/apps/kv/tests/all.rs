@@ -1,4 +1,5 @@
-//! The integration tests of this crate form one binary, so that it is linked once and the tests can wait concurrently.
+//! The integration tests of this crate form one binary, so that it is linked once and the tests can
+//! wait concurrently.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,

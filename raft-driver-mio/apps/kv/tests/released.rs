@@ -1,4 +1,5 @@
-//! The current code writes the same bytes as 0.1.0, so a member of that release can read them in a mixed cluster.
+//! The current code writes the same bytes as 0.1.0, so a member of that release can read them in a
+//! mixed cluster.
 
 use std::time::Duration;
 
@@ -80,7 +81,8 @@ fn golden_entries() {
                 let session = session.as_mut().expect("an open session");
                 let (command, time, seed) = answer.clone();
                 let ticket = session.submit(command);
-                // A replay needs the same seed for each command, so this rule is part of the format.
+                // A replay needs the same seed for each command, so this rule is part of the
+                // format.
                 let seed = seed ^ number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
                 let stamp = Stamp {
                     time,

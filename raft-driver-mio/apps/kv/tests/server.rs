@@ -113,7 +113,8 @@ fn clients_of_other_members_follow_changes() {
     read_until("hello");
 }
 
-/// A socket whose send buffer never filled up produces no writable event, so the server must not wait for one.
+/// A socket whose send buffer never filled up produces no writable event, so the server must not
+/// wait for one.
 #[test]
 fn deferred_responses_are_sent_without_a_socket_event() {
     let (_cluster, members) = three();
@@ -220,7 +221,8 @@ fn a_leader_crash_only_delays_clients_of_other_members() {
     assert_eq!(other.ask("GET visits"), "2");
 }
 
-/// Libraries send a whole pipeline before they read. This one is larger than the buffers of the sockets.
+/// Libraries send a whole pipeline before they read. This one is larger than the buffers of the
+/// sockets.
 #[test]
 fn a_long_pipeline_completes_although_its_client_reads_only_at_the_end() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");

@@ -1,7 +1,8 @@
 //! Decides whether a write may be proposed, and by which rules it will run.
 //!
-//! Once a command is in the log, every member runs it with whatever release and engine it has. So a write that they would run differently
-//! has to be refused before that. Each member announces what it has through the log.
+//! Once a command is in the log, every member runs it with whatever release and engine it has. So a
+//! write that they would run differently has to be refused before that. Each member announces what
+//! it has through the log.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -13,8 +14,9 @@ use crate::engine::{self, Announcement, Engine};
 use crate::session::{counters::Counters, returning, rules, text};
 use crate::{Command, Db, Error, NodeId, Procedure, Statement, error::refuse};
 
-/// A member announces its revision a moment after its start, so a write that needs it waits this many times before it is refused. It
-/// does not wake up for each entry, because it would then read again and again in a busy cluster.
+/// A member announces its revision a moment after its start, so a write that needs it waits this
+/// many times before it is refused. It does not wake up for each entry, because it would then read
+/// again and again in a busy cluster.
 const REVISION_ATTEMPTS: u32 = 50;
 const REVISION_DELAY: Duration = Duration::from_millis(100);
 
@@ -29,7 +31,8 @@ pub(crate) struct Facts {
     pub(crate) calls_changes: bool,
 }
 
-/// The writer replaces the facts before it commits their change, so they are at least as new as any query.
+/// The writer replaces the facts before it commits their change, so they are at least as new as any
+/// query.
 #[derive(Clone, Default)]
 pub(crate) struct Published(Arc<Mutex<Arc<Facts>>>);
 
@@ -66,7 +69,8 @@ struct Membership {
 }
 
 impl<P: Procedure> Db<P> {
-    /// Completes a command, or refuses it. It may create an R-tree that the schema does not have yet.
+    /// Completes a command, or refuses it. It may create an R-tree that the schema does not have
+    /// yet.
     pub(crate) async fn admit(
         &self,
         mut command: Command<P>,
@@ -97,7 +101,8 @@ impl<P: Procedure> Db<P> {
                 .check(&command.work)
                 .map_err(Objection::Final)
                 .and_then(|()| proposer.check(&command, creates_rtree));
-            // The facts can be stale, so only an ordinary write goes ahead without a read, and none is refused without one.
+            // The facts can be stale, so only an ordinary write goes ahead without a read, and none
+            // is refused without one.
             match (verdict, reads) {
                 (Ok(()), 0) if !proposer.is_ordinary(&command) => {}
                 (Ok(()), _) => return Ok(command.with_real_inputs()?),
@@ -133,7 +138,8 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
             .filter(move |(id, announcement)| test(announcement) && is_peer(id))
     }
 
-    /// Until a new or an upgraded member has applied its own announcement, it may not even know the schema.
+    /// Until a new or an upgraded member has applied its own announcement, it may not even know the
+    /// schema.
     fn is_ordinary<P>(&self, command: &Command<P>) -> bool {
         let own = self.facts.engines.get(&self.id);
         own.is_some_and(|announcement| announcement.engine == self.engine.description)
@@ -141,7 +147,8 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
             && self.engine.extensions_in(command).next().is_none()
     }
 
-    /// Only a virtual table can falsify `changes()` or `RETURNING`. The revision of a migration comes from its rehearsal.
+    /// Only a virtual table can falsify `changes()` or `RETURNING`. The revision of a migration
+    /// comes from its rehearsal.
     fn choose_rules<P>(&self, command: &mut Command<P>) {
         let has_virtual_tables = !self.facts.virtual_tables.is_empty();
         command.revision = match command.work {
@@ -215,7 +222,8 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
         Ok(())
     }
 
-    /// Versions of SQLite round the coordinates of an R-tree differently, so even ordinary writes would make the members differ.
+    /// Versions of SQLite round the coordinates of an R-tree differently, so even ordinary writes
+    /// would make the members differ.
     fn check_versions(&self) -> Result<(), Error> {
         let own = engine::version(&self.engine.description);
         let peers = self.peers(|announcement| engine::version(&announcement.engine) != own);
@@ -235,7 +243,8 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
         ))
     }
 
-    /// During a rollout, a command with a new function would succeed on the new members, and fail on the others.
+    /// During a rollout, a command with a new function would succeed on the new members, and fail
+    /// on the others.
     fn check_extensions<P>(&self, command: &Command<P>) -> Result<(), Error> {
         for used in self.engine.extensions_in(command) {
             let lacks = |announcement: &Announcement| {

@@ -1,7 +1,8 @@
 //! Makes a copy of an existing file the initial state.
 //!
-//! That file was not written under our rules, so it may contain something that would later stop the members or make them differ. Its
-//! schema is therefore accepted only if a migration could have created it.
+//! That file was not written under our rules, so it may contain something that would later stop the
+//! members or make them differ. Its schema is therefore accepted only if a migration could have
+//! created it.
 
 use std::io::{self, BufReader, ErrorKind::InvalidData, ErrorKind::NotFound, Read};
 use std::path::{Path, PathBuf};
@@ -18,7 +19,8 @@ use crate::{Error, Procedure, backup::LEAVE_CLUSTER, error::refuse, error::sql_e
 const SUFFIXES: [&str; 3] = ["", "-wal", "-journal"];
 const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
 
-/// Until the member has applied an entry, each start copies the file again, because its application may have run in between.
+/// Until the member has applied an entry, each start copies the file again, because its application
+/// may have run in between.
 pub(crate) fn adopt<P: Procedure>(file: &Path, dir: &Path) -> Result<(), Error> {
     let current = files::current(dir)?;
     if current.exists() {
@@ -47,7 +49,8 @@ pub(crate) fn adopt<P: Procedure>(file: &Path, dir: &Path) -> Result<(), Error> 
     }
 }
 
-/// SQLite takes a single byte for an empty database, and fills an incomplete last page with zeros. No check would notice either.
+/// SQLite takes a single byte for an empty database, and fills an incomplete last page with zeros.
+/// No check would notice either.
 fn check_length(db: &Connection, copy: &Path) -> Result<(), Error> {
     // The file lacks the pages in its write-ahead log until then.
     db.query_row("PRAGMA wal_checkpoint", [], |_| Ok(()))?;
@@ -122,7 +125,8 @@ fn copy_unchanged(file: &Path, copy: &Path) -> Result<(), Error> {
     }
 }
 
-/// `Replicated::backup` and `Replay::backup` wrap the database in checksummed chunks. Returns false for any other file.
+/// `Replicated::backup` and `Replay::backup` wrap the database in checksummed chunks. Returns false
+/// for any other file.
 fn unpack_member_backup(file: &Path, copy: &Path) -> Result<bool, Error> {
     let Some(mut state) = state_in_image(BufReader::new(File::open(file)?))? else {
         return Ok(false);
@@ -168,9 +172,11 @@ pub(crate) fn check_definitions<P: Procedure>(db: &Connection) -> Result<(), Err
     })
 }
 
-/// Another version of SQLite may have computed an index differently, so one that does not match is rebuilt in the copy.
+/// Another version of SQLite may have computed an index differently, so one that does not match is
+/// rebuilt in the copy.
 ///
-/// A cluster has already run with whatever constraint its data violates, so only structural damage counts against its backup.
+/// A cluster has already run with whatever constraint its data violates, so only structural damage
+/// counts against its backup.
 fn check_table(db: &Connection, table: &str, is_from_cluster: bool) -> Result<(), Error> {
     let problem = || {
         let sql = format!("PRAGMA integrity_check({table})");
@@ -191,7 +197,8 @@ fn check_table(db: &Connection, table: &str, is_from_cluster: bool) -> Result<()
     }
 }
 
-/// Passes the definition of each table, index, view and trigger to `create`, and names the first for which that fails.
+/// Passes the definition of each table, index, view and trigger to `create`, and names the first
+/// for which that fails.
 fn check_schema(
     db: &Connection,
     mut create: impl FnMut(&str) -> Result<(), Error>,

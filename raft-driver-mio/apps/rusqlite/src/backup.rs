@@ -10,7 +10,8 @@ use tempfile::NamedTempFile;
 use crate::store::{Readers, damage, files};
 use crate::{Connection, Error, Procedure, adoption};
 
-/// These tables describe the cluster and not its data. The migrations and the versions stay, because a new cluster continues them.
+/// These tables describe the cluster and not its data. The migrations and the versions stay,
+/// because a new cluster continues them.
 pub(crate) const LEAVE_CLUSTER: &str =
     "DROP TABLE IF EXISTS raft_progress; DROP TABLE IF EXISTS raft_engines";
 
@@ -54,7 +55,8 @@ fn fill<P: Procedure>(readers: &Readers<P>, partial: &NamedTempFile) -> Result<(
 
 fn copy_pages(from: &Connection, to: &mut Connection, file: &File) -> Result<(), Error> {
     let page_size: i32 = from.query_row("PRAGMA page_size", [], |row| row.get(0))?;
-    // A backup that succeeds must show that the file is intact, and the cache may have a page that the file has lost.
+    // A backup that succeeds must show that the file is intact, and the cache may have a page that
+    // the file has lost.
     from.release_memory()?;
     let backup = Backup::new(from, to)?;
     loop {

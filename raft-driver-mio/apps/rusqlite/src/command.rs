@@ -9,27 +9,35 @@ use serde::{Deserialize, Serialize};
 use crate::params::Values;
 use crate::{Error, Params, session::text};
 
-/// The revision of this crate's rules: what it refuses, and how it computes dates and random numbers. Each command names the revision by
-/// which it runs, and each member announces the highest that it knows. So a later release can add one without the application's `VERSION`.
+/// The revision of this crate's rules: what it refuses, and how it computes dates and random
+/// numbers. Each command names the revision by which it runs, and each member announces the highest
+/// that it knows. So a later release can add one without the application's `VERSION`.
 pub(crate) const REVISION: u32 = 4;
-/// The previous release knows this revision, so every member does. Only a later one has to wait for their announcements.
+/// The previous release knows this revision, so every member does. Only a later one has to wait for
+/// their announcements.
 pub(crate) const COMMON_REVISION: u32 = 3;
-/// A command names the lowest revision that can run it, so that a program which needs no other can go back to an earlier release.
+/// A command names the lowest revision that can run it, so that a program which needs no other can
+/// go back to an earlier release.
 pub(crate) const FIRST_REVISION: u32 = 1;
 /// From this revision on, a list of statements can contain `ANALYZE`.
 pub(crate) const ANALYZE_REVISION: u32 = 2;
 /// From this revision on, a migration can use a TEMP table.
 pub(crate) const TEMP_REVISION: u32 = 3;
-/// From this revision on, a counter is refused where a virtual table's own statements [have set it](crate::session::counters).
+/// From this revision on, a counter is refused where a virtual table's own statements [have set
+/// it](crate::session::counters).
 pub(crate) const CHANGES_REVISION: u32 = 3;
-/// The first revision with only that rule added, for a command whose SQL is hidden in a procedure or a trigger.
+/// The first revision with only that rule added, for a command whose SQL is hidden in a procedure
+/// or a trigger.
 pub(crate) const HIDDEN_CHANGES_REVISION: u32 = 0;
-/// Members that have announced this revision refuse [`RETURNING` on a virtual table](crate::session::returning) in a procedure.
+/// Members that have announced this revision refuse [`RETURNING` on a virtual
+/// table](crate::session::returning) in a procedure.
 pub(crate) const RETURNING_REVISION: u32 = 4;
-/// What a procedure names to get that rule. Its SQL is hidden, and few procedures break the rule, so
-/// they must not all end the way back. Release 0.2.0 accepts this number, but gives it to no procedure.
+/// What a procedure names to get that rule. Its SQL is hidden, and few procedures break the rule,
+/// so they must not all end the way back. Release 0.2.0 accepts this number, but gives it to no
+/// procedure.
 pub(crate) const HIDDEN_RETURNING_REVISION: u32 = 3;
-/// From this revision on, a migration may keep [the rows that already lack their parent](crate::session::orphans).
+/// From this revision on, a migration may keep [the rows that already lack their
+/// parent](crate::session::orphans).
 pub(crate) const ORPHANS_REVISION: u32 = 4;
 
 /// A statement with its parameters, for [`Db::transaction`](crate::Db::transaction).
@@ -43,7 +51,8 @@ impl Statement {
     }
 }
 
-/// A write, for tests with [`Sqlite`](crate::Sqlite). Its date and its random numbers come from the simulator, so a seed reproduces them.
+/// A write, for tests with [`Sqlite`](crate::Sqlite). Its date and its random numbers come from the
+/// simulator, so a seed reproduces them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Command<P = ()> {
     pub(crate) revision: u32,
@@ -51,8 +60,8 @@ pub struct Command<P = ()> {
     pub(crate) work: Work<P>,
 }
 
-/// The proposer's clock in milliseconds since 1970, and its seed for `random()`. `At::time` is no date, and `At::seed` can be guessed,
-/// whereas schemas often make tokens with `randomblob()`.
+/// The proposer's clock in milliseconds since 1970, and its seed for `random()`. `At::time` is no
+/// date, and `At::seed` can be guessed, whereas schemas often make tokens with `randomblob()`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Inputs(
     pub(crate) u64,
@@ -84,7 +93,8 @@ impl<P> Command<P> {
         Command::new(Work::Sql(Vec::from_iter(statements))).with_all_rules()
     }
 
-    /// What [`Db::migrate`](crate::Db::migrate) proposes for the script with this number, which starts at 1.
+    /// What [`Db::migrate`](crate::Db::migrate) proposes for the script with this number, which
+    /// starts at 1.
     pub fn migration(number: u32, script: &str) -> Self {
         Command::new(Work::Migrate(number, script.into())).with_all_rules()
     }

@@ -23,14 +23,17 @@ const COMPARE_INTERVAL: Duration = Duration::from_hours(24);
 
 /// One member of a replicated SQLite. Clone it to use it from several threads or tasks.
 ///
-/// A write returns once a majority has it on disk, and runs exactly once on each member. Writes and queries wait up to 30 seconds for a
-/// majority. The methods that end in `_async` work in any runtime, and never block it. Dropping the future of a write abandons that write,
-/// although one that was already sent may still run.
+/// A write returns once a majority has it on disk, and runs exactly once on each member. Writes and
+/// queries wait up to 30 seconds for a majority. The methods that end in `_async` work in any
+/// runtime, and never block it. Dropping the future of a write abandons that write, although one
+/// that was already sent may still run.
 ///
-/// The member stops when all clones have been dropped. For an orderly stop, call `shutdown` and `join` on [`member`](Db::member).
+/// The member stops when all clones have been dropped. For an orderly stop, call `shutdown` and
+/// `join` on [`member`](Db::member).
 pub struct Db<P: Procedure = ()>(
     pub(crate) Arc<Shared<P>>,
-    /// Our own threads do not share this, because the process could exit while one of them is deleting the directory.
+    /// Our own threads do not share this, because the process could exit while one of them is
+    /// deleting the directory.
     pub(crate) Option<Arc<Cleanup>>,
 );
 
@@ -45,7 +48,8 @@ pub(crate) enum TemporaryFiles {
 pub(crate) struct Shared<P: Procedure> {
     member: Replicated<OnDisk<Sqlite<P>>>,
     readers: Readers<P>,
-    /// Limits the asynchronous queries that run at once, since each takes a thread and a connection.
+    /// Limits the asynchronous queries that run at once, since each takes a thread and a
+    /// connection.
     permits: Arc<Semaphore>,
     pub(crate) engine: Engine,
     pub(crate) facts: Published,
@@ -53,24 +57,27 @@ pub(crate) struct Shared<P: Procedure> {
 }
 
 impl Db {
-    /// Starts a member, without waiting for the others. It keeps its log in `raft`, and its database in `db`, both inside
-    /// [`Settings::state_dir`].
+    /// Starts a member, without waiting for the others. It keeps its log in `raft`, and its
+    /// database in `db`, both inside [`Settings::state_dir`].
     pub fn open(settings: Settings) -> Result<Db, Error> {
         Db::with_procedures(settings, None)
     }
 
-    /// Like [`open`](Db::open), but a new cluster begins with a copy of an existing SQLite file or of a [backup](Db::backup). Give the same
-    /// file to every initial member. It stays untouched, and a member that has applied an entry ignores it. A file of
-    /// [`Replicated::backup`] or of [`Replay::backup`](raft_driver_mio::recovery::Replay::backup) works too.
+    /// Like [`open`](Db::open), but a new cluster begins with a copy of an existing SQLite file or
+    /// of a [backup](Db::backup). Give the same file to every initial member. It stays untouched,
+    /// and a member that has applied an entry ignores it. A file of [`Replicated::backup`] or of
+    /// [`Replay::backup`](raft_driver_mio::recovery::Replay::backup) works too.
     ///
-    /// The copy is checked first. [`Error::Refused`] names whatever could later stop the members or make them differ.
+    /// The copy is checked first. [`Error::Refused`] names whatever could later stop the members or
+    /// make them differ.
     pub fn open_from(settings: Settings, file: impl AsRef<Path>) -> Result<Db, Error> {
         Db::with_procedures(settings, Some(file.as_ref()))
     }
 }
 
 impl<P: Procedure> Db<P> {
-    /// [`open`](Db::open) for an application with procedures, functions or collations. With a file, it is [`open_from`](Db::open_from).
+    /// [`open`](Db::open) for an application with procedures, functions or collations. With a file,
+    /// it is [`open_from`](Db::open_from).
     pub fn with_procedures(settings: Settings, file: Option<&Path>) -> Result<Self, Error> {
         Db::start(settings, file, TemporaryFiles::BesideDatabase)
     }
@@ -111,8 +118,9 @@ impl<P: Procedure> Db<P> {
         Ok(db)
     }
 
-    /// Runs one statement. To get the id of a new row, use `RETURNING` and [`Outcome::row`]. For an FTS5 or R-tree table, put
-    /// `SELECT last_insert_rowid()` after the insert in a [`transaction`](Db::transaction) instead.
+    /// Runs one statement. To get the id of a new row, use `RETURNING` and [`Outcome::row`]. For an
+    /// FTS5 or R-tree table, put `SELECT last_insert_rowid()` after the insert in a
+    /// [`transaction`](Db::transaction) instead.
     ///
     /// `ANALYZE` refreshes the statistics of all members.
     pub fn execute(&self, sql: &str, params: impl Params) -> Result<Outcome, Error> {
@@ -130,7 +138,8 @@ impl<P: Procedure> Db<P> {
         })
     }
 
-    /// Runs statements as one transaction, and returns an outcome for each. If one fails, none has any effect.
+    /// Runs statements as one transaction, and returns an outcome for each. If one fails, none has
+    /// any effect.
     pub fn transaction(
         &self,
         statements: impl IntoIterator<Item = Statement>,
@@ -167,7 +176,8 @@ impl<P: Procedure> Db<P> {
         Ok(self.member().propose_async(command).await??)
     }
 
-    /// Runs a linearizable query, and converts its rows. `|row| row.try_into()` converts them to tuples.
+    /// Runs a linearizable query, and converts its rows. `|row| row.try_into()` converts them to
+    /// tuples.
     pub fn query<T>(
         &self,
         sql: &str,
@@ -192,10 +202,11 @@ impl<P: Procedure> Db<P> {
         })
     }
 
-    /// Passes a read-only connection to `look`. It sees one state, which has every write that completed on any member before this call.
+    /// Passes a read-only connection to `look`. It sees one state, which has every write that
+    /// completed on any member before this call.
     ///
-    /// Writes continue meanwhile, but if `look` takes longer than a second, SQLite's write-ahead log can grow until it returns. This call may
-    /// then wait for a checkpoint afterwards.
+    /// Writes continue meanwhile, but if `look` takes longer than a second, SQLite's write-ahead
+    /// log can grow until it returns. This call may then wait for a checkpoint afterwards.
     pub fn read<T>(
         &self,
         look: impl FnOnce(&Connection) -> rusqlite::Result<T>,
@@ -204,7 +215,8 @@ impl<P: Procedure> Db<P> {
         self.0.readers.take()?.read(None, look)
     }
 
-    /// The asynchronous version of [`read`](Db::read). `look` runs on another thread. Up to 16 run at once, and further ones wait.
+    /// The asynchronous version of [`read`](Db::read). `look` runs on another thread. Up to 16 run
+    /// at once, and further ones wait.
     ///
     /// Dropping the future interrupts the SQL of `look`, which should then return that error.
     pub async fn read_async<T: Send + 'static>(
@@ -215,10 +227,12 @@ impl<P: Procedure> Db<P> {
         self.read_on_thread(look).await
     }
 
-    /// Like [`read`](Db::read), but sees what this member has applied so far, which **may be arbitrarily stale**. In return it works
-    /// during a long write, on a full disk and without a majority.
+    /// Like [`read`](Db::read), but sees what this member has applied so far, which **may be
+    /// arbitrarily stale**. In return it works during a long write, on a full disk and without a
+    /// majority.
     ///
-    /// It returns [`Error::NotRun`] on a member that is still waiting for its data, because that member is new or has lost its files.
+    /// It returns [`Error::NotRun`] on a member that is still waiting for its data, because that
+    /// member is new or has lost its files.
     pub fn peek<T>(
         &self,
         look: impl FnOnce(&Connection) -> rusqlite::Result<T>,
@@ -227,7 +241,8 @@ impl<P: Procedure> Db<P> {
         self.0.readers.take()?.read(None, look)
     }
 
-    /// The asynchronous version of [`peek`](Db::peek). It runs and is interrupted like [`read_async`](Db::read_async).
+    /// The asynchronous version of [`peek`](Db::peek). It runs and is interrupted like
+    /// [`read_async`](Db::read_async).
     pub async fn peek_async<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
@@ -266,11 +281,11 @@ impl<P: Procedure> Db<P> {
         task.await
     }
 
-    /// Writes an ordinary SQLite file with every write that completed before this call, while writes continue. A new cluster can
-    /// [start from it](Db::open_from).
+    /// Writes an ordinary SQLite file with every write that completed before this call, while
+    /// writes continue. A new cluster can [start from it](Db::open_from).
     ///
-    /// The file appears only when it is complete, checked and durable, so a member with a damaged database returns an error. Only its
-    /// owner can read it. An existing file is never replaced.
+    /// The file appears only when it is complete, checked and durable, so a member with a damaged
+    /// database returns an error. Only its owner can read it. An existing file is never replaced.
     pub fn backup(&self, file: impl Into<PathBuf>) -> Result<(), Error> {
         block_on(self.backup_async(file))
     }
@@ -281,8 +296,8 @@ impl<P: Procedure> Db<P> {
         self.write_backup(file.into()).await
     }
 
-    /// Like [`backup`](Db::backup), but also on a member that refuses its clients with [`Refusal::WrongState`]. The majority is not always
-    /// right. A damaged copy is still an error.
+    /// Like [`backup`](Db::backup), but also on a member that refuses its clients with
+    /// [`Refusal::WrongState`]. The majority is not always right. A damaged copy is still an error.
     pub fn force_backup(&self, file: impl Into<PathBuf>) -> Result<(), Error> {
         match self.member().read(|_| ()) {
             Ok(()) | Err(Refusal::WrongState) => block_on(self.write_backup(file.into())),
@@ -306,8 +321,9 @@ impl<P: Procedure> Db<P> {
         .await
     }
 
-    /// Describes the engine that each member has announced at its latest start: the version of SQLite, its compile options, and the
-    /// names of [your functions and collations](Procedure::connect). Members with different engines can compute different rows.
+    /// Describes the engine that each member has announced at its latest start: the version of
+    /// SQLite, its compile options, and the names of [your functions and
+    /// collations](Procedure::connect). Members with different engines can compute different rows.
     pub fn engines(&self) -> Result<BTreeMap<NodeId, String>, Error> {
         block_on(self.engines_async())
     }
@@ -341,7 +357,8 @@ fn rows<T>(
     let mut statement = db.prepare_cached(sql)?;
     values.bind(&mut statement)?;
     let rows = statement.raw_query().mapped(map).collect();
-    // SQLite does not compile it again after a new index or new statistics, so it would keep showing the old plan.
+    // SQLite does not compile it again after a new index or new statistics, so it would keep
+    // showing the old plan.
     if statement.is_explain() != 0 {
         statement.discard();
     }

@@ -1,7 +1,8 @@
 //! Notices members whose SQLite differs, or is too old.
 //!
-//! The same SQL can give other rows in another version of SQLite, or with other compile options. So each member announces its engine
-//! through the log when it starts. A difference is logged, has the data compared, and is a condition for as long as it lasts.
+//! The same SQL can give other rows in another version of SQLite, or with other compile options. So
+//! each member announces its engine through the log when it starts. A difference is logged, has the
+//! data compared, and is a condition for as long as it lasts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -19,16 +20,19 @@ use crate::{
     Command, Db, NodeId, Procedure, db::Shared, outcome::Output, session::text, store::select,
 };
 
-/// Compile options with these prefixes differ between platforms or features of rusqlite, and change no result.
+/// Compile options with these prefixes differ between platforms or features of rusqlite, and change
+/// no result.
 const HARMLESS_OPTIONS: &str = "ATOMIC_INTRINSICS COMPILER DEFAULT_MEMSTATUS ENABLE_MEMORY_MANAGEMENT ENABLE_UNLOCK_NOTIFY MAX_MMAP_SIZE \
     MUTEX_ SYSTEM_MALLOC TEMP_STORE";
 const EXTENSIONS: &str = "SELECT lower(name), narg FROM pragma_function_list WHERE NOT builtin
     UNION SELECT lower(name), NULL FROM pragma_collation_list";
-/// Earlier versions can corrupt a database when one connection checkpoints while another writes, as ours do.
+/// Earlier versions can corrupt a database when one connection checkpoints while another writes, as
+/// ours do.
 const OLDEST_SAFE_VERSION: [u32; 3] = [3, 51, 3];
 /// Only a condition in the status waits for this.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after a refusal that lasts until the cluster or an operator has acted. A healthy member never waits for it.
+/// The pause after a refusal that lasts until the cluster or an operator has acted. A healthy
+/// member never waits for it.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) struct Engine {
@@ -74,7 +78,8 @@ impl Engine {
         })
     }
 
-    /// The functions and collations of the application that a command names, as they appear in the description.
+    /// The functions and collations of the application that a command names, as they appear in the
+    /// description.
     pub(crate) fn extensions_in<P>(&self, command: &Command<P>) -> impl Iterator<Item = String> {
         let is_used = |extension: &&Extension| command.any_sql(|sql| extension.is_used_by(sql));
         self.extensions
@@ -149,7 +154,8 @@ pub(crate) fn warn_if_different(own: &str, peer: u64, engine: &str) {
     }
 }
 
-/// Announces this member's engine and watches those of the others, in the background, because the cluster may not be up yet.
+/// Announces this member's engine and watches those of the others, in the background, because the
+/// cluster may not be up yet.
 pub(crate) fn announce_and_watch<P: Procedure>(db: &Db<P>) -> io::Result<()> {
     if db.0.engine.is_outdated {
         let remedy = "build the program with the bundled SQLite, or with a newer one";
@@ -168,8 +174,8 @@ pub(crate) fn announce_and_watch<P: Procedure>(db: &Db<P>) -> io::Result<()> {
     Ok(())
 }
 
-/// Besides an announcement, an import or a change of the membership can begin or end a difference, so this polls. It reads the local
-/// copy, because the condition must also show without a majority.
+/// Besides an announcement, an import or a change of the membership can begin or end a difference,
+/// so this polls. It reads the local copy, because the condition must also show without a majority.
 fn watch<P: Procedure>(shared: &Weak<Shared<P>>) -> Option<()> {
     loop {
         thread::sleep(WATCH_INTERVAL);
@@ -194,7 +200,8 @@ fn watch<P: Procedure>(shared: &Weak<Shared<P>>) -> Option<()> {
     }
 }
 
-/// While this waits for the cluster it holds no `Db`, so dropping the last one still stops the member.
+/// While this waits for the cluster it holds no `Db`, so dropping the last one still stops the
+/// member.
 fn announce_and_compare<P: Procedure>(shared: &Weak<Shared<P>>) -> Option<()> {
     let db = || shared.upgrade().map(|shared| Db(shared, None));
     let own = db()?.0.engine.description.clone();

@@ -7,29 +7,34 @@ use raft_driver_mio::{CommandError, Refusal};
 use rusqlite::ffi;
 use serde::{Deserialize, Serialize};
 
-/// A trigger can raise a message of any length, and members keep it until the caller has received it.
+/// A trigger can raise a message of any length, and members keep it until the caller has received
+/// it.
 const MAX_MESSAGE: usize = 4096;
 
-/// Why a call has failed. A write that fails has changed nothing, unless the error is [`MayHaveRun`](Error::MayHaveRun).
+/// Why a call has failed. A write that fails has changed nothing, unless the error is
+/// [`MayHaveRun`](Error::MayHaveRun).
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A statement has failed, for example because of a constraint. [`code`](Error::code) returns SQLite's code.
+    /// A statement has failed, for example because of a constraint. [`code`](Error::code) returns
+    /// SQLite's code.
     #[error(transparent)]
     Sql(#[from] rusqlite::Error),
-    /// The SQL or the file could stop the members or make them differ, or it exceeds a limit. The text says what to do instead.
-    /// The panic of a procedure arrives as this too, and so does a false report of corruption.
+    /// The SQL or the file could stop the members or make them differ, or it exceeds a limit. The
+    /// text says what to do instead. The panic of a procedure arrives as this too, and so does a
+    /// false report of corruption.
     #[error("{0}")]
     Refused(String),
-    /// For your own use: a [`Procedure`](crate::Procedure) has declined. An `io::Error` without an OS code that it returns
-    /// arrives as this too.
+    /// For your own use: a [`Procedure`](crate::Procedure) has declined. An `io::Error` without an
+    /// OS code that it returns arrives as this too.
     #[error("{0}")]
     Rejected(String),
-    /// The call has not run and never will, for example because the member is stopping. It is safe to repeat.
+    /// The call has not run and never will, for example because the member is stopping. It is safe
+    /// to repeat.
     #[error("the call has not run: {0}")]
     NotRun(#[from] Refusal),
-    /// No result has arrived, for example because there is no majority. The write may have run, or may still run, so repeat it only if it
-    /// is idempotent.
+    /// No result has arrived, for example because there is no majority. The write may have run, or
+    /// may still run, so repeat it only if it is idempotent.
     #[error("the write may have run or not: see `member().diagnosis()` for the cause")]
     MayHaveRun,
     /// The member could not start.
@@ -41,7 +46,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// SQLite's [extended result code](https://sqlite.org/rescode.html), such as [`ffi::SQLITE_CONSTRAINT_UNIQUE`].
+    /// SQLite's [extended result code](https://sqlite.org/rescode.html), such as
+    /// [`ffi::SQLITE_CONSTRAINT_UNIQUE`].
     pub fn code(&self) -> Option<i32> {
         match self {
             Error::Sql(rusqlite::Error::SqlInputError { error, .. }) => {

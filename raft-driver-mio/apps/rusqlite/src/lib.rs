@@ -1,4 +1,5 @@
-//! SQLite, replicated with Raft. Every member has the whole database, and accepts both writes and linearizable queries.
+//! SQLite, replicated with Raft. Every member has the whole database, and accepts both writes and
+//! linearizable queries.
 //!
 //! ```no_run
 //! use raft_rusqlite::{Db, Error, Settings, Start};
@@ -23,8 +24,8 @@
 //! | give each unit test a database | [`Db::temporary`] |
 //! | test your procedures in simulated clusters | [`Sqlite`] and [`Command`] |
 //!
-//! Every member runs every write, so SQL whose result would depend on the host is [refused](Error::Refused). The README links to the
-//! manual, and to the rules and limits.
+//! Every member runs every write, so SQL whose result would depend on the host is
+//! [refused](Error::Refused). The README links to the manual, and to the rules and limits.
 
 mod admission;
 mod adoption;

@@ -12,21 +12,26 @@ use crate::session::{migration, orphans::Orphans, rules};
 use crate::{Command, Db, Error, Procedure, engine::RETRY_DELAY, error::refuse};
 
 impl<P: Procedure> Db<P> {
-    /// Runs each script once in the life of the cluster, in order, and each as one transaction. Only a migration can change the schema.
+    /// Runs each script once in the life of the cluster, in order, and each as one transaction.
+    /// Only a migration can change the schema.
     ///
-    /// Call this at every start of every member, and only ever append to the list. An edited script is refused. A shorter list is fine, so
-    /// an older binary still starts, provided that its SQL suits the new schema.
+    /// Call this at every start of every member, and only ever append to the list. An edited script
+    /// is refused. A shorter list is fine, so an older binary still starts, provided that its SQL
+    /// suits the new schema.
     ///
-    /// Before any script runs, this refuses a list that would leave a schema on which writes fail, such as a default with `'localtime'`.
+    /// Before any script runs, this refuses a list that would leave a schema on which writes fail,
+    /// such as a default with `'localtime'`.
     ///
-    /// It returns at once if this member has applied all the scripts. Otherwise it waits for the cluster **without a timeout**, because a
-    /// bootstrap, an import or a script can take any time. A member with a [wrong state](Refusal::WrongState) waits until another one has
-    /// run the scripts.
+    /// It returns at once if this member has applied all the scripts. Otherwise it waits for the
+    /// cluster **without a timeout**, because a bootstrap, an import or a script can take any time.
+    /// A member with a [wrong state](Refusal::WrongState) waits until another one has run the
+    /// scripts.
     pub fn migrate(&self, scripts: &[&str]) -> Result<(), Error> {
         block_on(self.migrate_async(scripts))
     }
 
-    /// The asynchronous version of [`migrate`](Db::migrate). If it is dropped, the current script may still run.
+    /// The asynchronous version of [`migrate`](Db::migrate). If it is dropped, the current script
+    /// may still run.
     pub async fn migrate_async(&self, scripts: &[&str]) -> Result<(), Error> {
         // A migration is idempotent, so it can be repeated whether it has run or not.
         while !pending(&self.read_on_thread(migration::applied).await?, scripts)?.is_empty() {

@@ -19,7 +19,8 @@ pub enum Output<T> {
     Announced(bool),
 }
 
-/// What a statement has changed and returned. **The write has committed**, even if one of these methods fails.
+/// What a statement has changed and returned. **The write has committed**, even if one of these
+/// methods fails.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
     pub(crate) changes: u64,
@@ -44,7 +45,8 @@ impl Outcome {
             .collect()
     }
 
-    /// Converts the first row, or returns [`QueryReturnedNoRows`](rusqlite::Error::QueryReturnedNoRows).
+    /// Converts the first row, or returns
+    /// [`QueryReturnedNoRows`](rusqlite::Error::QueryReturnedNoRows).
     pub fn row<T>(&self, map: impl FnOnce(&Row) -> Result<T>) -> Result<T> {
         let first = self
             .rows

@@ -1,4 +1,5 @@
-//! Copies parameters, so that they can be sent to other members. rusqlite's own trait can only bind them to a statement.
+//! Copies parameters, so that they can be sent to other members. rusqlite's own trait can only bind
+//! them to a statement.
 
 use std::cell::RefCell;
 
@@ -55,7 +56,8 @@ impl ToSql for Value {
     }
 }
 
-/// Runs `work` on this thread's empty database. rusqlite can neither read a [`ToSql`] nor create a `Row` without a statement.
+/// Runs `work` on this thread's empty database. rusqlite can neither read a [`ToSql`] nor create a
+/// `Row` without a statement.
 pub(crate) fn with_empty_database<T>(work: impl FnOnce(&Connection) -> Result<T>) -> Result<T> {
     thread_local! {
         static EMPTY: RefCell<Option<Connection>> = const { RefCell::new(None) };
@@ -106,7 +108,8 @@ impl Values {
     }
 }
 
-/// The parameters of a statement, in the forms that rusqlite accepts. Each value implements [`ToSql`].
+/// The parameters of a statement, in the forms that rusqlite accepts. Each value implements
+/// [`ToSql`].
 ///
 /// | parameters | form |
 /// |---|---|
@@ -115,8 +118,8 @@ impl Values {
 /// | any number | `params!["tea", 2]`, or a `Vec` in place of `params_from_iter` |
 /// | by name | `named_params! {":item": "tea"}` |
 ///
-/// The results of the two macros are not `Send`. In a task that must be, use a tuple, or create the future in a statement of its own
-/// before you await it.
+/// The results of the two macros are not `Send`. In a task that must be, use a tuple, or create the
+/// future in a statement of its own before you await it.
 pub trait Params {
     #[doc(hidden)]
     fn values(self) -> Result<Values>;

@@ -5,9 +5,11 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{At, Error};
 
-/// Transactions in Rust, which every member runs. Usually this is an enum with a variant for each. `()` stands for none.
+/// Transactions in Rust, which every member runs. Usually this is an enum with a variant for each.
+/// `()` stands for none.
 ///
-/// A field that serde skips when it serializes reaches [`run`](Procedure::run) as its default, without an error.
+/// A field that serde skips when it serializes reaches [`run`](Procedure::run) as its default,
+/// without an error.
 ///
 /// ```
 /// use raft_rusqlite::{At, Connection, Error, Procedure};
@@ -34,21 +36,25 @@ pub trait Procedure: Clone + Serialize + DeserializeOwned + Send + Sync + 'stati
     /// What [`Db::call`](crate::Db::call) returns. Keep it well below 1 MiB.
     type Output: Clone + Serialize + DeserializeOwned + Send + Sync;
 
-    /// Raise this when you add or edit a procedure, and keep the old behaviour while [`At::version`] is lower. See
+    /// Raise this when you add or edit a procedure, and keep the old behaviour while
+    /// [`At::version`] is lower. See
     /// [`StateMachine::VERSION`](raft_driver_mio::StateMachine::VERSION).
     const VERSION: u32 = 1;
 
-    /// How many steps of SQLite's virtual machine a call may take. Only the tests of this crate may change it.
+    /// How many steps of SQLite's virtual machine a call may take. Only the tests of this crate may
+    /// change it.
     #[doc(hidden)]
     const MAX_STEPS: u64 = 1_000_000_000;
 
     /// Runs the transaction. An `Err` undoes it.
     ///
-    /// - **It must be deterministic**, and may run several times on one member. Use no clock, file, network or `HashMap` order. The date
-    ///   functions and `random()` of SQL are safe.
-    /// - **Pass on every error that you do not expect**, because it may be a failure of this host. An `io::Error` without an OS code,
-    ///   such as that of a decoder, fails only this call. One with a code counts as a failure of this host.
-    /// - Only run statements: leave the connection's settings, hooks and functions alone, and do not read `total_changes`.
+    /// - **It must be deterministic**, and may run several times on one member. Use no clock, file,
+    ///   network or `HashMap` order. The date functions and `random()` of SQL are safe.
+    /// - **Pass on every error that you do not expect**, because it may be a failure of this host.
+    ///   An `io::Error` without an OS code, such as that of a decoder, fails only this call. One
+    ///   with a code counts as a failure of this host.
+    /// - Only run statements: leave the connection's settings, hooks and functions alone, and do
+    ///   not read `total_changes`.
     /// - A panic undoes the call, which returns its message. An endless loop stops every member.
     fn run(&self, db: &Connection, at: &At) -> Result<Self::Output, Error>;
 
@@ -62,10 +68,11 @@ pub trait Procedure: Clone + Serialize + DeserializeOwned + Send + Sync + 'stati
         false
     }
 
-    /// Registers functions and collations on each new connection. They must be deterministic, and must never change or disappear.
+    /// Registers functions and collations on each new connection. They must be deterministic, and
+    /// must never change or disappear.
     ///
-    /// While a member lacks one of them, statements and migrations that name it are refused. A procedure that uses a new one needs a new
-    /// version.
+    /// While a member lacks one of them, statements and migrations that name it are refused. A
+    /// procedure that uses a new one needs a new version.
     fn connect(_db: &Connection) -> rusqlite::Result<()> {
         Ok(())
     }

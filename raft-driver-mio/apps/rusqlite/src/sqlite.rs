@@ -6,13 +6,14 @@ use raft_driver_mio::Database;
 
 use crate::{At, Command, Connection, Error, Procedure, store::Store};
 
-/// The [`Database`] that a [`Db`](crate::Db) replicates. Give it to `Check::database` of the crate raft-driver-sim, with a generator of
-/// [`Command`]s, to test your procedures.
+/// The [`Database`] that a [`Db`](crate::Db) replicates. Give it to `Check::database` of the crate
+/// raft-driver-sim, with a generator of [`Command`]s, to test your procedures.
 pub type Sqlite<P = ()> = Store<P>;
 
 impl<P: Procedure> Sqlite<P> {
-    /// Opens or creates a database in a directory of its own, and runs the missing migrations on it alone. Never use this on the files of
-    /// a real member, which would then differ from the others.
+    /// Opens or creates a database in a directory of its own, and runs the missing migrations on it
+    /// alone. Never use this on the files of a real member, which would then differ from the
+    /// others.
     pub fn for_test(dir: impl AsRef<Path>, migrations: &[&str]) -> Result<Self, Error> {
         let mut database = Self::open(dir.as_ref())?;
         for (number, script) in (1..).zip(migrations) {

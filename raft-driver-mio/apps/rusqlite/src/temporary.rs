@@ -1,4 +1,5 @@
-//! A database for the tests of an application. It is a real member, so that a test meets the same rules as production.
+//! A database for the tests of an application. It is a real member, so that a test meets the same
+//! rules as production.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -8,10 +9,12 @@ use tempfile::TempDir;
 
 use crate::{Db, Error, NodeId, Procedure, Settings, Start, db::TemporaryFiles};
 
-/// Even a lone node waits for one or two election timeouts before it leads. It has no rival, so a short one does no harm.
+/// Even a lone node waits for one or two election timeouts before it leads. It has no rival, so a
+/// short one does no harm.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(21);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(7);
-/// A member reserves disk space in proportion to this, and on some file systems it has to write all of that at its start.
+/// A member reserves disk space in proportion to this, and on some file systems it has to write all
+/// of that at its start.
 const MAX_LOG: u64 = 1 << 20;
 
 /// Stops the member before its directory is deleted.
@@ -28,9 +31,11 @@ impl Drop for Cleanup {
 }
 
 impl Db {
-    /// Starts an empty database for a test: a cluster of one member, with a temporary directory and a free port on the loopback interface.
+    /// Starts an empty database for a test: a cluster of one member, with a temporary directory and
+    /// a free port on the loopback interface.
     ///
-    /// Dropping the last clone waits for the write that is running, stops the member, and **deletes the data**.
+    /// Dropping the last clone waits for the write that is running, stops the member, and **deletes
+    /// the data**.
     ///
     /// ```
     /// let db = raft_rusqlite::Db::temporary()?;
@@ -65,7 +70,8 @@ impl<P: Procedure> Db<P> {
         )?;
         let member = Handle::clone(db.member());
         let db = Db(db.0, Some(Arc::new(Cleanup { member, _dir: dir })));
-        // A cluster begins at version 1. The first write raises it, unless a busy machine causes an election just then.
+        // A cluster begins at version 1. The first write raises it, unless a busy machine causes an
+        // election just then.
         let version = || db.member().latest().log.map_or(1, |log| log.active_version);
         while P::VERSION > version().max(1) {
             db.execute("SELECT 1", ())?;

@@ -99,7 +99,8 @@ fn errors_say_whether_a_write_has_run() {
         Err(Error::NotRun(Refusal::TooLarge { .. }))
     ));
 
-    // While this member cannot apply entries, the write commits on the others, and then the member stops.
+    // While this member cannot apply entries, the write commits on the others, and then the member
+    // stops.
     let leader = db.member().latest().leader;
     let position = all
         .iter()

@@ -88,7 +88,8 @@ fn changes_is_refused_where_it_would_count_the_rows_of_a_search_index() {
         member.migrate(script).unwrap();
         assert_refused(member.apply(command.clone()), "RETURNING");
         assert_eq!(member.query("SELECT count(*) FROM t").unwrap(), "0");
-        // An entry of an earlier release keeps its wrong count, which the other members have stored.
+        // An entry of an earlier release keeps its wrong count, which the other members have
+        // stored.
         member.apply(with_revision(1, command)).unwrap();
         assert_eq!(member.query("SELECT n = 3 FROM changes").unwrap(), "0");
     }

@@ -12,7 +12,8 @@ use crate::cluster::{Cluster, NODES, has, stop, until};
 use crate::member::{App, Member, at, owned, rows, series, statements};
 
 const SCAN: &str = "SELECT sum(length(body)) FROM t";
-/// The index keeps the entry of the deleted row, and the last column is NULL although it must not be.
+/// The index keeps the entry of the deleted row, and the last column is NULL although it must not
+/// be.
 const MISMATCH: &str = "CREATE TABLE m(a, b, c); CREATE INDEX stale ON m(b) WHERE length(json_quote(a)) = 3;
     INSERT INTO m VALUES(json('[1]'), 1, 1); DELETE FROM m WHERE c;
     CREATE TABLE n(a, b NOT NULL AS (nullif(json_quote(a) = a, 0))); INSERT INTO n VALUES(json('[1]'))";
@@ -346,7 +347,8 @@ fn an_index_hides_no_changed_row_from_a_comparison() {
     }
 }
 
-/// The violated constraint ends SQLite's own check early, and the scans of the indexes leave out generated columns.
+/// The violated constraint ends SQLite's own check early, and the scans of the indexes leave out
+/// generated columns.
 #[test]
 fn an_index_hides_no_damaged_record_of_its_table() {
     let dir = tempfile::tempdir().unwrap();
@@ -361,7 +363,8 @@ fn an_index_hides_no_damaged_record_of_its_table() {
     assert!(find_damage(&open()).unwrap().is_some());
 }
 
-/// Returns a database that has found damage in its second table, and the file that marks it. The first table prolongs each check.
+/// Returns a database that has found damage in its second table, and the file that marks it. The
+/// first table prolongs each check.
 fn with_finding(dir: &Path) -> (Sqlite<App>, PathBuf) {
     let script = format!(
         "CREATE TABLE first(body); CREATE TABLE t(body); INSERT INTO t VALUES(1); {} INSERT INTO first SELECT zeroblob(4000) FROM s",
@@ -382,7 +385,8 @@ fn only_a_check_that_began_after_a_finding_clears_it() {
     let (mut db, mark) = with_finding(dir.path());
     let file = dir.path().join("0.sqlite");
     let page = dir.path().join("page");
-    // A check that passes the page before it is damaged has the same result as one that finds it repaired.
+    // A check that passes the page before it is damaged has the same result as one that finds it
+    // repaired.
     let earlier = db.pin_fingerprint().unwrap().unwrap();
     db.fingerprint().unwrap_err();
     let root = "SELECT rootpage - 1 FROM sqlite_schema WHERE name = 't'";
@@ -412,7 +416,8 @@ fn a_check_that_a_stop_interrupts_clears_no_finding() {
     }
 }
 
-/// SQLite 3.53.2 has miscounted a free byte when this deletion moved the key 1 to an inner page, on all members alike.
+/// SQLite 3.53.2 has miscounted a free byte when this deletion moved the key 1 to an inner page, on
+/// all members alike.
 #[test]
 fn a_deletion_from_a_table_without_rowid_damages_nothing() {
     let cluster = Cluster::new();

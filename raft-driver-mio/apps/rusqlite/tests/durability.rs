@@ -1,5 +1,5 @@
-//! The rules that keep acknowledged writes through a power cut, a crash, a restore or a damaged file. Killing processes rarely or never
-//! shows that one of them is broken.
+//! The rules that keep acknowledged writes through a power cut, a crash, a restore or a damaged
+//! file. Killing processes rarely or never shows that one of them is broken.
 
 use std::task::{Context, Waker};
 use std::{collections::BTreeMap, env, fs, io, pin::pin, process};
@@ -27,7 +27,8 @@ fn traced_sync() {
     println!("sync has returned");
 }
 
-/// After `sync`, the member deletes entries from its log. Their rows may exist only in the write-ahead log.
+/// After `sync`, the member deletes entries from its log. Their rows may exist only in the
+/// write-ahead log.
 #[test]
 fn sync_makes_the_write_ahead_log_durable() {
     let strace = || process::Command::new("strace");
@@ -90,7 +91,8 @@ fn a_backup_of_a_lagging_member_has_every_acknowledged_write() {
     assert_eq!(rows(&copy, SELECT).unwrap(), "kept");
 }
 
-/// The write succeeds on the other members. If it only failed here, this one would continue without it.
+/// The write succeeds on the other members. If it only failed here, this one would continue without
+/// it.
 #[test]
 fn a_write_that_meets_a_damaged_page_stops_its_member() {
     let mut intact = Member::new(SCHEMA);

@@ -1,4 +1,5 @@
-//! Upgrades to another engine. Only one SQLite can be linked, so the new one is the same with two functions replaced.
+//! Upgrades to another engine. Only one SQLite can be linked, so the new one is the same with two
+//! functions replaced.
 
 use std::{cell::Cell, collections::BTreeSet};
 

@@ -1,4 +1,5 @@
-//! An error of the application fails only its call, and a failure of the host never becomes a result.
+//! An error of the application fails only its call, and a failure of the host never becomes a
+//! result.
 #![cfg(target_os = "linux")]
 
 use std::{fs, io::ErrorKind::StorageFull};

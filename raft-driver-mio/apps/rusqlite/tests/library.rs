@@ -1,4 +1,5 @@
-//! All tests form one binary, which saves build time. On Windows, `testbed/release/visits` runs the example instead.
+//! All tests form one binary, which saves build time. On Windows, `testbed/release/visits` runs the
+//! example instead.
 #![cfg(unix)]
 
 mod analyze;

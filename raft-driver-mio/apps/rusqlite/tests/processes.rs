@@ -1,5 +1,5 @@
-//! Three processes write and migrate while they are killed, lose their files and run out of space. As in a container with a read-only
-//! root, only their own directories are writable.
+//! Three processes write and migrate while they are killed, lose their files and run out of space.
+//! As in a container with a read-only root, only their own directories are writable.
 #![cfg(target_os = "linux")]
 
 use std::io::{self, Read};
@@ -16,7 +16,8 @@ use crate::member::{App, at, owned, rows, series};
 
 const ROOT: &str = "SQLITE_TEST_ROOT";
 const NODE: &str = "SQLITE_TEST_NODE";
-/// The database of node 1 has a disk of its own, so that it is certain to be SQLite which finds that full.
+/// The database of node 1 has a disk of its own, so that it is certain to be SQLite which finds
+/// that full.
 const MOUNTS: &str = r#"ip link set lo up; root=$SQLITE_TEST_ROOT
     for it in "" 1/db 2; do mkdir -p "$root/$it"; mount -t tmpfs -o size=200m tmpfs "$root/$it"; done
     for it in /var/tmp /usr/tmp /tmp; do if [ -d $it ]; then mount --rbind $it $it; mount -o remount,bind,ro $it; fi; done
@@ -27,7 +28,8 @@ const SCHEMA: &str = "CREATE TABLE keys(key); CREATE VIRTUAL TABLE search USING 
 const MIGRATION: &str =
     "UPDATE ballast SET n = n + 1; DROP INDEX IF EXISTS i; CREATE INDEX i ON keys(key)";
 
-/// Runs the current test again with its own mounts, network and processes, and there returns its directory.
+/// Runs the current test again with its own mounts, network and processes, and there returns its
+/// directory.
 pub(crate) fn enter_container() -> Option<PathBuf> {
     if let Some(root) = env::var_os(ROOT) {
         return Some(root.into());
@@ -201,7 +203,8 @@ impl Nodes {
             })
     }
 
-    /// Every node writes again, has each acknowledged row exactly once, and has run no command in part.
+    /// Every node writes again, has each acknowledged row exactly once, and has run no command in
+    /// part.
     fn verify(&mut self, after: &str) {
         for (id, before) in NODES.map(|id| (id, self.acknowledged(id).len())) {
             self.until(|nodes| nodes.acknowledged(id).len() > before + 3);

@@ -25,7 +25,8 @@ fn dropping_a_query_interrupts_only_its_own_sql() {
     let db = Db::open(cluster.alone("db")).unwrap();
     db.migrate(&[SCHEMA]).unwrap();
     let long = format!("{} SELECT count(*) FROM s", series(5000));
-    // The future is dropped inside a statement, before a compiled one, before a new one, and after its last one.
+    // The future is dropped inside a statement, before a compiled one, before a new one, and after
+    // its last one.
     for (moment, expected) in [
         Err(Some(OperationInterrupted)),
         Err(Some(OperationInterrupted)),
@@ -88,7 +89,8 @@ fn dropping_a_query_interrupts_only_its_own_sql() {
     let context = &mut Context::from_waker(&waker);
     assert!(future.as_mut().unwrap().as_mut().poll(context).is_pending());
     drop(release);
-    // A connection that returned during the search could end up below all those that the search holds, and never be reached.
+    // A connection that returned during the search could end up below all those that the search
+    // holds, and never be reached.
     has_finished.recv().unwrap();
     let mut look = |connection: &Connection| {
         let runs = connection

@@ -1,4 +1,5 @@
-//! Sends the same random SQL to members whose batches, rollbacks, restarts and imports differ, and to a plain SQLite.
+//! Sends the same random SQL to members whose batches, rollbacks, restarts and imports differ, and
+//! to a plain SQLite.
 //!
 //! `SQLITE_TEST_SEEDS` sets the number of seeds.
 
@@ -205,7 +206,8 @@ fn tables(db: &Connection) -> rusqlite::Result<BTreeMap<String, String>> {
     rows(db, names)?.split(' ').map(table).collect()
 }
 
-/// A new connection has its counters at zero. This one gets the time and the random numbers of a command.
+/// A new connection has its counters at zero. This one gets the time and the random numbers of a
+/// command.
 fn open_plain(file: &Path, at: &At, now: String) -> rusqlite::Result<Connection> {
     let db = Connection::open(file)?;
     App::connect(&db)?;

@@ -1,8 +1,10 @@
-//! A cluster and a backup that each release has written (`testbed/sqlite/freeze.py`). Member 3 has yet to apply the end of its log. If one
-//! of those entries had another result now, an upgrade would make the members differ.
+//! A cluster and a backup that each release has written (`testbed/sqlite/freeze.py`). Member 3 has
+//! yet to apply the end of its log. If one of those entries had another result now, an upgrade
+//! would make the members differ.
 //!
-//! 0.1.6 has refused each write with `ANALYZE`. In later releases, all members have applied one, and member 3 has more of them in its log.
-//! From 0.2.0 on, that log also has entries of the revisions 0 and 3.
+//! 0.1.6 has refused each write with `ANALYZE`. In later releases, all members have applied one,
+//! and member 3 has more of them in its log. From 0.2.0 on, that log also has entries of the
+//! revisions 0 and 3.
 
 use testkit::archive;
 
@@ -25,7 +27,8 @@ const V0_2_0: &[u8] = include_bytes!("released/0.2.0.tar");
 const ALL: [&[u8]; 4] = [V0_1_6, V0_1_7, V0_1_8, V0_2_0];
 /// Three members of 0.2.0, which have all stopped at the entry with [`UPSERT`].
 const STUCK: &[u8] = include_bytes!("released/0.2.0-stuck.tar");
-/// The database and the WAL of a killed node of the SQLite example, which 0.1.8 has last contained. All rows are in the WAL.
+/// The database and the WAL of a killed node of the SQLite example, which 0.1.8 has last contained.
+/// All rows are in the WAL.
 const EXAMPLE: &[u8] = include_bytes!("released/example.tar");
 
 /// The procedures of the program that wrote the archives.

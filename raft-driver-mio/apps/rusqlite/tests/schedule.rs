@@ -20,7 +20,8 @@ fn with_wal(wal: u64) -> Sizes {
     }
 }
 
-/// Writes 8 MiB a second for a minute, beside reads that each outlast every wait. Returns how long the writes have waited each time.
+/// Writes 8 MiB a second for a minute, beside reads that each outlast every wait. Returns how long
+/// the writes have waited each time.
 fn waits_beside_reads_of(seconds: u64, initial_wal: u64) -> Vec<Duration> {
     let mut schedule = Schedule::default();
     let mut now = Duration::ZERO;
@@ -105,7 +106,8 @@ struct Outcome {
     warnings: Vec<&'static str>,
 }
 
-/// Each thread repeats a read, and is given as the end of its first one and the duration of each, in tenths of a second.
+/// Each thread repeats a read, and is given as the end of its first one and the duration of each,
+/// in tenths of a second.
 fn beside(threads: &[(u64, u64)], mebibytes_a_second: u64, is_cancelled: bool) -> Outcome {
     let time = |tenths| Duration::from_millis(100 * tenths);
     let mut schedule = Schedule::default();
@@ -235,7 +237,8 @@ fn short_queries_keep_the_limit_without_a_warning() {
 fn only_a_series_of_deletions_waits_for_its_space_to_be_returned() {
     let debt = |before, after| source::debt(before * MIB, after * MIB) / MIB;
     assert_eq!(debt(20, 30), 10);
-    // These are a single deletion, writes after it, and a deletion beside the long list that a dropped table has left.
+    // These are a single deletion, writes after it, and a deletion beside the long list that a
+    // dropped table has left.
     for (before, after) in [(0, 100), (100, 100), (100, 90), (20, 2000), (2000, 2010)] {
         assert_eq!(debt(before, after), 0);
     }

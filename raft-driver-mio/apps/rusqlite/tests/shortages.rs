@@ -16,7 +16,8 @@ const CHILD: &str = "SQLITE_TEST_CHILD";
 const SCHEMA: &str = "CREATE TABLE t(v)";
 const COUNT: &str = "SELECT count(*) FROM t";
 
-/// These shortages affect a whole process. So this runs the current test again in one of its own, and returns true only there.
+/// These shortages affect a whole process. So this runs the current test again in one of its own,
+/// and returns true only there.
 fn enter_process(prepare: fn(&mut process::Command, &Path)) -> bool {
     if env::var_os(CHILD).is_some() {
         return true;

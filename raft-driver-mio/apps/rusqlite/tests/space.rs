@@ -1,4 +1,5 @@
-//! The write-ahead log and free pages return their space. A test that enters a container has a disk of 200 MiB.
+//! The write-ahead log and free pages return their space. A test that enters a container has a disk
+//! of 200 MiB.
 #![cfg(target_os = "linux")]
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -102,7 +103,8 @@ fn a_disk_that_a_long_read_has_filled_recovers_without_a_write_in_ci() {
     until(|| db.execute(UPDATE, ()).is_ok());
 }
 
-/// A member passes deletions on however full it is, and cannot know how many pages a write will change.
+/// A member passes deletions on however full it is, and cannot know how many pages a write will
+/// change.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn no_batch_takes_the_space_that_the_checkpoint_needs_after_a_long_read_in_ci() {
@@ -178,7 +180,8 @@ fn a_quarter_of_the_disk_can_be_rebuilt_and_more_gets_a_warning_in_ci() {
     db.migrate(&[SCHEMA, REBUILD]).unwrap();
     until(|| size(&root, "") < 55);
     for _ in 0..12 {
-        // The rebuild has nearly filled the disk, and the member notices only later that the space is back.
+        // The rebuild has nearly filled the disk, and the member notices only later that the space
+        // is back.
         until(|| match db.execute(&insert(), ()) {
             Err(Error::NotRun(Refusal::Full)) => false,
             result => result.map(|_| true).unwrap(),
@@ -247,7 +250,8 @@ fn a_backup_that_does_not_fit_leaves_no_file_in_ci() {
     }
 }
 
-/// The caller of a long query waits for a checkpoint. Its own connection must be released by then, or the checkpoint stays incomplete.
+/// The caller of a long query waits for a checkpoint. Its own connection must be released by then,
+/// or the checkpoint stays incomplete.
 #[test]
 fn the_first_write_after_a_long_query_starts_the_wal_over() {
     /// From this duration on, a query counts as long.
@@ -275,7 +279,8 @@ fn the_wal_starts_over_between_two_long_queries_in_ci() {
         return;
     };
     let db = start(&root, 1);
-    // Each query lasts longer than any wait for it, and sees 30 MiB of writes. Two of them would exceed the bound.
+    // Each query lasts longer than any wait for it, and sees 30 MiB of writes. Two of them would
+    // exceed the bound.
     let look = |db: Db| {
         move |_: &_| {
             thread::sleep(Duration::from_secs(5));
@@ -311,7 +316,8 @@ fn deleting_in_parts_keeps_the_list_of_free_pages_short_in_ci() {
     assert_eq!(member.query(rest).unwrap(), "5120|ok");
 }
 
-/// The upkeep cuts the WAL to its committed part, and a batch that it has to wait for adds to that part.
+/// The upkeep cuts the WAL to its committed part, and a batch that it has to wait for adds to that
+/// part.
 #[test]
 fn making_space_for_a_checkpoint_keeps_the_open_batch() {
     let Some(root) = enter_container() else {

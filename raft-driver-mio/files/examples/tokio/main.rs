@@ -1,7 +1,9 @@
-//! A complete member on tokio, with its own TCP transport. Bootstrap nodes 1, 2 and 3 in three terminals with
-//! `cargo run -p raft-files --example tokio -- 1 found`. Later, pass `1 restart` or `4 join`.
+//! A complete member on tokio, with its own TCP transport. Bootstrap nodes 1, 2 and 3 in three
+//! terminals with `cargo run -p raft-files --example tokio -- 1 found`. Later, pass `1 restart` or
+//! `4 join`.
 //!
-//! The transport does not authenticate its peers, so it listens on loopback. Between hosts, use mutual TLS.
+//! The transport does not authenticate its peers, so it listens on loopback. Between hosts, use
+//! mutual TLS.
 
 mod transport;
 

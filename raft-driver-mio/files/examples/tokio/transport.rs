@@ -1,8 +1,10 @@
-//! A transport over TCP. It follows every rule for transports except authentication: between hosts, wrap its streams in mutual TLS.
+//! A transport over TCP. It follows every rule for transports except authentication: between hosts,
+//! wrap its streams in mutual TLS.
 //!
-//! Each channel has its own connection in each direction, so heartbeats never wait behind entries. A connection carries frames with a
-//! length prefix: first a greeting, and then packets. The receiver acknowledges every read with one byte, and an idle sender writes empty
-//! frames, so both ends notice a connection that has died without an error.
+//! Each channel has its own connection in each direction, so heartbeats never wait behind entries.
+//! A connection carries frames with a length prefix: first a greeting, and then packets. The
+//! receiver acknowledges every read with one byte, and an idle sender writes empty frames, so both
+//! ends notice a connection that has died without an error.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,7 +34,8 @@ pub(crate) struct Transport {
     listener: TcpListener,
     peers: Vec<Peer>,
     outgoing: BTreeMap<(NodeId, Channel), Outgoing>,
-    /// The number of the latest connection that has delivered a packet. Connections are numbered as they are accepted.
+    /// The number of the latest connection that has delivered a packet. Connections are numbered as
+    /// they are accepted.
     incoming: BTreeMap<(NodeId, Channel), u64>,
     accepted: u64,
     urgent: Receiver<Arrival>,
@@ -149,7 +152,8 @@ impl Transport {
             .send(item);
     }
 
-    /// The next input for the member. Unless it `takes` more, the streams stay unread. Cancelling this loses nothing.
+    /// The next input for the member. Unless it `takes` more, the streams stay unread. Cancelling
+    /// this loses nothing.
     pub(crate) async fn receive(&mut self, takes: bool) -> Input {
         loop {
             let arrival = tokio::select! {

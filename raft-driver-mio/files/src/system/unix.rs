@@ -11,7 +11,8 @@ use rustix::io::{Errno, retry_on_intr};
 
 pub(crate) use std::fs::rename;
 
-/// The descriptors in reserve: more than the lanes of a member open at the same time, so that they never wait for each other.
+/// The descriptors in reserve: more than the lanes of a member open at the same time, so that they
+/// never wait for each other.
 pub(crate) const RESERVED: usize = 12;
 
 pub(crate) fn is_shortage(error: &io::Error) -> bool {
@@ -52,7 +53,8 @@ pub(crate) fn list(folder: &Path) -> io::Result<Vec<String>> {
     super::names_in(folder)
 }
 
-/// Opens a file or a folder. Reading it leaves its access time unchanged, if this process is its owner's or root's.
+/// Opens a file or a folder. Reading it leaves its access time unchanged, if this process is its
+/// owner's or root's.
 pub(crate) fn open_read_only(path: &Path) -> io::Result<File> {
     // Opening a FIFO would block forever.
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
@@ -138,7 +140,8 @@ pub(crate) enum Policy {
     /// This process is not root's, or the files are.
     Keep,
     Give(Uid, Gid),
-    /// Root has lost capabilities, as in a container. It cannot give files away, or could not use them afterwards.
+    /// Root has lost capabilities, as in a container. It cannot give files away, or could not use
+    /// them afterwards.
     CannotGive,
 }
 
@@ -181,8 +184,9 @@ fn may_use_all_files() -> bool {
     true
 }
 
-/// The user controls the names in the directory. So that no link leads root to give away one of its own files, this follows none in the
-/// last component, and acts only in a folder that others than root can write to.
+/// The user controls the names in the directory. So that no link leads root to give away one of its
+/// own files, this follows none in the last component, and acts only in a folder that others than
+/// root can write to.
 fn change_owner(path: &Path, user: Uid, group: Gid) -> io::Result<()> {
     use rustix::fs::{AtFlags, FileType, chownat, fstat, open, statat};
 

@@ -1,7 +1,7 @@
 //! The file calls of Windows. `unix.rs` has the same interface.
 //!
-//! Virus scanners and indexers open new files for a moment, which blocks other calls on them. A member that cannot replace its vote must
-//! stop, so those calls are repeated, as in SQLite.
+//! Virus scanners and indexers open new files for a moment, which blocks other calls on them. A
+//! member that cannot replace its vote must stop, so those calls are repeated, as in SQLite.
 
 use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};
@@ -27,7 +27,8 @@ const PAUSE_STEP: Duration = Duration::from_millis(25);
 /// The prefix of a file that was removed, but may still be open.
 const REMOVED: &str = ".raft-removed-";
 
-/// A file that replaces another one may inherit its creation time, so that time would make every directory look like a copy.
+/// A file that replaces another one may inherit its creation time, so that time would make every
+/// directory look like a copy.
 pub(crate) fn birth_time(_: &Path) -> Option<Duration> {
     None
 }
@@ -62,7 +63,8 @@ pub(crate) fn private_file() -> OpenOptions {
     OpenOptions::new()
 }
 
-/// A folder opens only with this flag, and its sync needs write access. etcd syncs folders in the same way.
+/// A folder opens only with this flag, and its sync needs write access. etcd syncs folders in the
+/// same way.
 pub(crate) fn folder_options() -> Option<OpenOptions> {
     const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
     let mut options = OpenOptions::new();
@@ -78,8 +80,8 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     retry(BLOCKED, || fs::rename(from, to))
 }
 
-/// On some file systems, a deleted file keeps its name until it is closed. The member keeps such files open and uses their names again, so
-/// the file is renamed first.
+/// On some file systems, a deleted file keeps its name until it is closed. The member keeps such
+/// files open and uses their names again, so the file is renamed first.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
     if path.symlink_metadata()?.is_dir() {
         return Err(ErrorKind::IsADirectory.into());
@@ -139,7 +141,8 @@ pub(crate) fn allocate(_: &File, _: u64) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
 }
 
-/// An [`Owner`](crate::Owner) has nothing to do, because access to a new file does not depend on who has created it.
+/// An [`Owner`](crate::Owner) has nothing to do, because access to a new file does not depend on
+/// who has created it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Policy;
 

@@ -151,7 +151,8 @@ fn speed_of_a_bulk_transfer_and_of_heartbeats_beside_it() {
     }
 }
 
-/// Sends the bulk data along with heartbeats. Returns the number of heartbeats, and the round-trip time of each response.
+/// Sends the bulk data along with heartbeats. Returns the number of heartbeats, and the round-trip
+/// time of each response.
 fn lead(node: &mut Node, done: &AtomicBool) -> (usize, Vec<Duration>) {
     let piece = Bytes::from(vec![7; 1 << 18]);
     let mut left = BYTES;

@@ -42,7 +42,8 @@ fn pending(tcp: &mut Tcp) -> Option<&mut Attempt> {
     tcp.streams[0].as_mut().unwrap().attempt.as_mut()
 }
 
-/// The loopback always responds, so an attempt stays pending only because its events are not polled.
+/// The loopback always responds, so an attempt stays pending only because its events are not
+/// polled.
 fn advance_to(end: End, tcp: &mut Tcp, poll: &mut Poll) {
     match end {
         End::Silent => pending(tcp).unwrap().began -= UNREACHABLE_AFTER,

@@ -1,7 +1,8 @@
 //! Where the control socket is, and how a client finds it from the data directory.
 //!
-//! It is in the data directory if possible. A path that is too long for a socket address is shortened through `/proc`. If the file system
-//! cannot hold a socket, it goes into a private temporary folder, and a file in the data directory points there.
+//! It is in the data directory if possible. A path that is too long for a socket address is
+//! shortened through `/proc`. If the file system cannot hold a socket, it goes into a private
+//! temporary folder, and a file in the data directory points there.
 
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
@@ -17,7 +18,8 @@ use raft_files::Owner;
 
 use crate::control::SOCKET_NAME;
 
-/// The file that points to a socket elsewhere. It holds the data directory, the socket and its owner, each followed by a zero byte.
+/// The file that points to a socket elsewhere. It holds the data directory, the socket and its
+/// owner, each followed by a zero byte.
 const POINTER_NAME: &str = "control.path";
 const FOLDER_PREFIX: &str = "raft-control-";
 
@@ -40,7 +42,8 @@ pub(crate) fn find(dir: &Path) -> PathBuf {
     pointed_to(dir).unwrap_or_else(|| dir.join(SOCKET_NAME))
 }
 
-/// The pointer in a copy of the directory leads to another node. After a reboot, another user may have created the path.
+/// The pointer in a copy of the directory leads to another node. After a reboot, another user may
+/// have created the path.
 fn pointed_to(dir: &Path) -> Option<PathBuf> {
     let pointer = fs::read(dir.join(POINTER_NAME)).ok()?;
     let socket = Path::new(OsStr::from_bytes(pointer.split(|byte| *byte == 0).nth(1)?));
@@ -60,11 +63,13 @@ fn pointer_to(dir: &Path, socket: &Path) -> io::Result<Vec<u8>> {
     Ok(parts.map(|part| [part.as_bytes(), &[0]].concat()).concat())
 }
 
-/// Creates the socket, and replaces any that a killed node has left. The caller must hold the directory's lock.
+/// Creates the socket, and replaces any that a killed node has left. The caller must hold the
+/// directory's lock.
 pub(crate) fn bind(dir: &Path, owner: Owner) -> io::Result<UnixListener> {
     remove(dir);
     bind_in(dir, owner).or_else(|error| {
-        // systemd's folder comes first, because a service may have a /tmp of its own. A read-only container has only /dev/shm.
+        // systemd's folder comes first, because a service may have a /tmp of its own. A read-only
+        // container has only /dev/shm.
         let runtime = std::env::var_os("RUNTIME_DIRECTORY").unwrap_or_default();
         // systemd joins several folders with colons.
         let places = std::env::split_paths(&runtime).filter(|path| !path.as_os_str().is_empty());

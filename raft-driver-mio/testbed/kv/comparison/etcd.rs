@@ -1,7 +1,7 @@
 //! Put and Range in etcd's gRPC, with the least HTTP/2 that carries them.
 //!
-//! The client shares the processors with the servers. A whole library for gRPC would take more of them from etcd than
-//! the other client takes from Redis.
+//! The client shares the processors with the servers. A whole library for gRPC would take more of
+//! them from etcd than the other client takes from Redis.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The clients: one thread, and a connection for each. A client sends its next batch when the last one has its responses.
+//! The clients: one thread, and a connection for each. A client sends its next batch when the last
+//! one has its responses.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
@@ -29,7 +30,8 @@ pub(crate) trait Protocol {
 
     fn end_batch(&mut self, _batch: usize, _output: &mut Vec<u8>) {}
 
-    /// Removes whole responses from `input` and counts them. A refusal or a wrong value is an error.
+    /// Removes whole responses from `input` and counts them. A refusal or a wrong value is an
+    /// error.
     fn answers(&mut self, input: &mut Vec<u8>, output: &mut Vec<u8>) -> Result<usize>;
 }
 
@@ -178,7 +180,8 @@ impl<P: Protocol> Connection<P> {
         Ok(())
     }
 
-    /// Returns whether the last response of the batch has come. All its responses fit into `buffer`.
+    /// Returns whether the last response of the batch has come. All its responses fit into
+    /// `buffer`.
     fn receive(&mut self, buffer: &mut [u8]) -> Result<bool> {
         match self.socket.read(buffer) {
             Ok(0) => return Err("the server has closed a connection".into()),

@@ -1,4 +1,5 @@
-//! The store beside Redis, Valkey and etcd: one client program, the same keys, the same turns. `../compare` runs it.
+//! The store beside Redis, Valkey and etcd: one client program, the same keys, the same turns.
+//! `../compare` runs it.
 
 mod etcd;
 mod load;
@@ -15,7 +16,8 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// The name of each part with a size, its keys, and whether it also measures times. A key counts 442 bytes.
+/// The name of each part with a size, its keys, and whether it also measures times. A key counts
+/// 442 bytes.
 const SIZES: [(&str, usize, bool); 3] = [
     ("100k", 100_000, true),
     ("1M", 1_000_000, true),

@@ -50,7 +50,8 @@ impl Protocol for Client {
     }
 }
 
-/// Ends each batch of writes with `WAIT 1`. A replica syncs before it responds, so two disks then have the batch.
+/// Ends each batch of writes with `WAIT 1`. A replica syncs before it responds, so two disks then
+/// have the batch.
 pub(crate) struct Waiting {
     client: Client,
     waits: bool,

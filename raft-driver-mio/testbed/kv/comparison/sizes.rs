@@ -12,8 +12,8 @@ use crate::{Result, usage};
 /// A figure is the median of so many turns.
 const TURNS: usize = 3;
 
-/// A restart replays the log, which holds between nothing and twice the state. Half of the keys are written before each one, so these
-/// cover a whole cycle of compaction.
+/// A restart replays the log, which holds between nothing and twice the state. Half of the keys are
+/// written before each one, so these cover a whole cycle of compaction.
 const RESTARTS: usize = 6;
 
 /// The lengths change, so that not every value fits into the memory of the one before.

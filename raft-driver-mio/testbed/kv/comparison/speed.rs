@@ -1,4 +1,5 @@
-//! All systems side by side. Their turns alternate, so that other work on the machine slows them alike.
+//! All systems side by side. Their turns alternate, so that other work on the machine slows them
+//! alike.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -14,7 +14,8 @@ pub(crate) fn memory(process: u32, field: &str) -> Result<u64> {
     Ok(kibibytes * 1024)
 }
 
-/// The seconds of these processes with their children, in which Redis rewrites its log. A thread that has ended is missing.
+/// The seconds of these processes with their children, in which Redis rewrites its log. A thread
+/// that has ended is missing.
 pub(crate) fn cpu(processes: &[u64]) -> f64 {
     let numbers = |path| -> Vec<u64> {
         let text = fs::read_to_string(path).unwrap_or_default();

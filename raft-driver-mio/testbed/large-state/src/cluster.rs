@@ -19,7 +19,8 @@ pub(crate) struct Cluster {
 struct Member {
     process: Child,
     replies: BufReader<ChildStdout>,
-    /// The resident memory in MB with the complete state, before this process has made any copy of it.
+    /// The resident memory in MB with the complete state, before this process has made any copy of
+    /// it.
     steady: f64,
 }
 
@@ -156,7 +157,8 @@ impl Cluster {
         println!("restart to first read: {took:.2?}, {steady:.0} MB, snapshot {largest} MB");
     }
 
-    /// Prints the longest gap between two writes during `work`. Memory is listed for the leader and then the followers.
+    /// Prints the longest gap between two writes during `work`. Memory is listed for the leader and
+    /// then the followers.
     pub(crate) fn during(&mut self, name: &str, work: impl FnOnce(&mut Cluster)) {
         self.find_leader();
         for member in &self.members {

@@ -1,7 +1,9 @@
-//! Pauses and memory of a large state in memory, with three members in separate processes. Linux only.
+//! Pauses and memory of a large state in memory, with three members in separate processes. Linux
+//! only.
 //!
-//! The arguments are `btree` or `imbl`, and the number of objects. Two million need up to 6 GB. Set `LOG=1` to see the logs of the members.
-//! With `load`, it measures the check for lost data instead.
+//! The arguments are `btree` or `imbl`, and the number of objects. Two million need up to 6 GB. Set
+//! `LOG=1` to see the logs of the members. With `load`, it measures the check for lost data
+//! instead.
 
 mod cluster;
 mod load;
@@ -51,7 +53,8 @@ fn measure(map: &str, objects: u64) {
     cluster.restart(follower, "never");
     installation(&mut cluster, follower);
     automatic_comparison(&mut cluster);
-    // Such a type has a compact and a readable form, as a UUID has. So the library tests which one reads back.
+    // Such a type has a compact and a readable form, as a UUID has. So the library tests which one
+    // reads back.
     cluster.ask(cluster.leader, "add-address");
     snapshot(&mut cluster, "snapshot with an IpAddr");
 }

@@ -105,7 +105,8 @@ fn write<M: Map>(node: &Replicated<State<M>>) -> Duration {
     longest
 }
 
-/// The arguments are the member's number, its schedule of comparisons, its directory and the three addresses.
+/// The arguments are the member's number, its schedule of comparisons, its directory and the three
+/// addresses.
 fn start<M: Map>(args: &[String]) -> Replicated<State<M>> {
     if std::env::var_os("LOG").is_some() {
         tracing_subscriber::fmt()

@@ -1,7 +1,8 @@
 //! The types that programs really have, in each of serde's representations.
 //!
-//! As a command, a result and a state, each survives unchanged within the rule for memory, or is refused with the name of its field. They
-//! are variants of one enum, because each type of state takes seconds to compile.
+//! As a command, a result and a state, each survives unchanged within the rule for memory, or is
+//! refused with the name of its field. They are variants of one enum, because each type of state
+//! takes seconds to compile.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -122,8 +123,8 @@ impl Refused {
     }
 }
 
-/// Makes a value of two numbers, so that swapping them changes it, or only its order if it is a list. Then follow where it is refused in a
-/// command, and in a state or a result.
+/// Makes a value of two numbers, so that swapping them changes it, or only its order if it is a
+/// list. Then follow where it is refused in a command, and in a state or a result.
 type Row = (fn(u8, u8) -> Value, Refused, Refused);
 
 #[rustfmt::skip]
@@ -339,7 +340,8 @@ fn serde_buffers_a_large_value_once_for_each_attribute_around_it() {
     }
 }
 
-/// Serde copies the fields of such a variant before it serializes them, and each list or set becomes a `Vec`.
+/// Serde copies the fields of such a variant before it serializes them, and each list or set
+/// becomes a `Vec`.
 #[test]
 fn the_order_of_any_sequence_counts_in_a_flattened_variant() {
     let hash = |place: fn(_) -> _, items: [u8; 2]| {

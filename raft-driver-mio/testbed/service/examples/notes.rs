@@ -1,7 +1,8 @@
 //! Stores and searches notes in a replicated SQLite, behind HTTP.
 //!
-//! The manual's chapter "Replicate SQLite" lists the dependencies, and shows how to start three members. In a clone, run
-//! `cargo run --bin notes-service` in this package, with the same variables.
+//! The manual's chapter "Replicate SQLite" lists the dependencies, and shows how to start three
+//! members. In a clone, run `cargo run --bin notes-service` in this package, with the same
+//! variables.
 
 use axum::extract::{Path, State};
 use axum::routing::{get, post};

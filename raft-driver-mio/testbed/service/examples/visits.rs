@@ -1,7 +1,8 @@
 //! Counts page visits behind HTTP, with readiness, metrics, scheduled backups and an orderly stop.
 //!
-//! The manual's chapter "A complete service" lists the dependencies, and shows how to start three nodes. In a clone, run
-//! `cargo run --bin visits-service` in this package, with the same variables.
+//! The manual's chapter "A complete service" lists the dependencies, and shows how to start three
+//! nodes. In a clone, run `cargo run --bin visits-service` in this package, with the same
+//! variables.
 
 use std::collections::BTreeMap;
 use std::error::Error;

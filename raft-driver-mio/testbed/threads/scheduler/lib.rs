@@ -1,8 +1,8 @@
 //! A scheduler for shuttle that also simulates the clock and `poll`, which shuttle's own do not.
 //!
-//! The thread with the highest priority runs, and now and then gets a new, random one. So a thread can stall at any point while the others
-//! complete whole requests, which a uniformly random choice at each step almost never does. If all threads wait, the clock jumps to the
-//! next timeout.
+//! The thread with the highest priority runs, and now and then gets a new, random one. So a thread
+//! can stall at any point while the others complete whole requests, which a uniformly random choice
+//! at each step almost never does. If all threads wait, the clock jumps to the next timeout.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,7 +16,8 @@ use shuttle::{Config, FailurePersistence, MaxSteps, Runner};
 
 /// How long each step of a thread takes.
 const STEP: Duration = Duration::from_micros(1);
-/// A run that has been idle for this long is stuck. The timers of a node would keep it going forever.
+/// A run that has been idle for this long is stuck. The timers of a node would keep it going
+/// forever.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(60);
 const MAX_STEPS: usize = 5_000_000;
 const STACK_SIZE: usize = 4 << 20;
@@ -68,7 +69,8 @@ pub fn sleep(file: OwnedFd, timeout: Option<Duration>) {
     assert!(idle_time() < MAX_IDLE_TIME, "a thread waits forever");
 }
 
-/// Runs `test` once for each seed below `seeds`. The variable `SEEDS`, such as `7..8`, selects others.
+/// Runs `test` once for each seed below `seeds`. The variable `SEEDS`, such as `7..8`, selects
+/// others.
 pub fn check(seeds: u64, test: fn()) {
     let parse = |text: String| {
         let (first, end) = text.split_once("..")?;

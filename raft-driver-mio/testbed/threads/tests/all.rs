@@ -1,4 +1,5 @@
-//! Runs whole nodes and their clients under many schedules of their threads, and checks what the clients see.
+//! Runs whole nodes and their clients under many schedules of their threads, and checks what the
+//! clients see.
 
 mod clients;
 mod cluster;
@@ -79,8 +80,8 @@ fn a_stop_releases_every_waiter_and_loses_no_acknowledged_command() {
             thread::spawn(|| shuttle::future::block_on(stopped).expect("an orderly end")),
             thread::spawn(move || while changes.wait_changed(Duration::MAX).is_some() {}),
         ];
-        // No client asks for the status. Unlike a real channel, shuttle's keeps its messages after the receiver has gone, so that client
-        // would wait forever.
+        // No client asks for the status. Unlike a real channel, shuttle's keeps its messages after
+        // the receiver has gone, so that client would wait forever.
         let clients = [Operation::WRITES, Operation::READS].repeat(2);
         let history = run(&nodes, &clients, || {
             (0..scheduler::random() % 8).for_each(|_| _ = node.status());
@@ -98,7 +99,8 @@ fn a_stop_releases_every_waiter_and_loses_no_acknowledged_command() {
     });
 }
 
-/// A client that runs the node's turn may find any request in the queue, so it must hold no lock that the request needs.
+/// A client that runs the node's turn may find any request in the queue, so it must hold no lock
+/// that the request needs.
 #[test]
 fn a_stop_succeeds_on_the_thread_of_a_client() {
     check(300, || {

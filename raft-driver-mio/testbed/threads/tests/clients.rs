@@ -1,4 +1,5 @@
-//! Clients that use every way to write and to read, and the check that their history is linearizable.
+//! Clients that use every way to write and to read, and the check that their history is
+//! linearizable.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -155,7 +156,8 @@ impl History {
         }
     }
 
-    /// Like [`check`](History::check), for nodes that have kept running. Only a client that gives up may get an error from them.
+    /// Like [`check`](History::check), for nodes that have kept running. Only a client that gives
+    /// up may get an error from them.
     pub(crate) fn check_complete(&self, node: &Node) {
         self.check(node);
         for event in self.events.lock().expect("no panic").iter() {

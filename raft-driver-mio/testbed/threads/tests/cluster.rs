@@ -13,8 +13,9 @@ use tempfile::TempDir;
 const MAX_LOG: u64 = 16 << 10;
 
 thread_local! {
-    /// The highest index that any state machine has begun to apply. A faster node could have acknowledged it, so later reads must see it.
-    /// All threads of a run share this, and no thread switch comes with it.
+    /// The highest index that any state machine has begun to apply. A faster node could have
+    /// acknowledged it, so later reads must see it. All threads of a run share this, and no thread
+    /// switch comes with it.
     pub(crate) static COMMITTED: Cell<u64> = const { Cell::new(0) };
 }
 

@@ -1,4 +1,5 @@
-//! Follows the procedure for a command that stops every member, on real processes. It runs the listings of `docs/reference/replay.md`.
+//! Follows the procedure for a command that stops every member, on real processes. It runs the
+//! listings of `docs/reference/replay.md`.
 
 // These are never compiled as modules. Declaring them makes `cargo fmt` check the guide's code.
 #[cfg(any())]

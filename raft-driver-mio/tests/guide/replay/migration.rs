@@ -1,4 +1,5 @@
-//! A migration that panics on real data: the trial that finds it in time, and the way back after the activation.
+//! A migration that panics on real data: the trial that finds it in time, and the way back after
+//! the activation.
 
 use raft_driver_mio::error::ApplyError;
 use raft_driver_mio::{History, LogIndex, ReplayError, Replicated, replicate};

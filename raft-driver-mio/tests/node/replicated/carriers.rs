@@ -9,7 +9,8 @@ use super::*;
 use crate::common::skip::skip;
 use crate::common::{Ports, directory};
 
-/// Two members replicate commands that are larger than a read. The third is down, so what they send to it bounces.
+/// Two members replicate commands that are larger than a read. The third is down, so what they send
+/// to it bounces.
 fn replicate_large_commands(first_host: &str) {
     for carrier in [Carrier::Udp, Carrier::Tcp] {
         let ports = Ports::claim();

@@ -15,7 +15,8 @@ use crate::common::wait_until;
 /// Set in the process whose log is tested.
 const RUN_MEMBER: &str = "TEST_FRAGILE_MEMBER";
 
-/// Panics in the method that the latest command has named. The command `hang` waits for a line of input, and then panics.
+/// Panics in the method that the latest command has named. The command `hang` waits for a line of
+/// input, and then panics.
 #[derive(Default)]
 struct Fragile(String);
 

@@ -7,7 +7,8 @@ use raft_driver_mio::{Settings, Start, restore};
 
 use super::*;
 
-/// A job list in version `V` of an application. The result is the version under which the job was added.
+/// A job list in version `V` of an application. The result is the version under which the job was
+/// added.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Jobs<const V: u32>(Vec<u32>);
 

@@ -1,4 +1,5 @@
-//! Backups, restores, restarts and compactions keep every acknowledged command, for each kind of state.
+//! Backups, restores, restarts and compactions keep every acknowledged command, for each kind of
+//! state.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};

@@ -30,7 +30,8 @@ fn any_member_accepts_commands_and_reads_them_back() {
     let (_cluster, members) = three();
     for (count, member) in (1..=9).zip(members.iter().cycle()) {
         assert_eq!(member.propose("home".to_owned()), Ok(count));
-        // The next reader is another member. A read that is not linearizable misses the last visit now and then.
+        // The next reader is another member. A read that is not linearizable misses the last visit
+        // now and then.
         let next = &members[count as usize % 3];
         assert_eq!(next.read(|visits| visits.0["home"]), Ok(count));
     }

@@ -54,7 +54,8 @@ fn a_call_inside_read_works_or_names_the_mistake_while_a_command_waits() {
     let other = &members[1];
     assert_eq!(member.propose("home".to_owned()), Ok(1));
     let read = member.read(|_| {
-        // Another member may be called. This one then has an entry to apply, and its writer waits for this closure.
+        // Another member may be called. This one then has an entry to apply, and its writer waits
+        // for this closure.
         assert_eq!(other.propose("home".to_owned()), Ok(2));
         crate::common::wait_until("the writer waits", || {
             std::thread::scope(|scope| {

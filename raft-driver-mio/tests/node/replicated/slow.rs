@@ -152,7 +152,8 @@ fn every_future_is_pending_while_the_state_machine_is_busy() {
     changed.result().expect("an entry");
 }
 
-/// Waiting tasks read after each batch, so slow readers would otherwise limit the rate of commits that a member can follow.
+/// Waiting tasks read after each batch, so slow readers would otherwise limit the rate of commits
+/// that a member can follow.
 #[test]
 fn commits_that_have_queued_up_are_applied_together() {
     const COMMITS: usize = 20;

@@ -75,7 +75,8 @@ impl<C: Fn() -> Duration> Cluster<C> {
         self.proposed - self.completed
     }
 
-    /// Makes this many proposals, lets each member work, and collects the results that have arrived.
+    /// Makes this many proposals, lets each member work, and collects the results that have
+    /// arrived.
     pub fn round(&mut self, proposals: u64) -> Result<()> {
         let now = (self.clock)() + self.skipped;
         for _ in 0..proposals {

@@ -17,7 +17,8 @@ const TURN: Duration = Duration::from_secs(1);
 
 const TURNS: usize = 3;
 
-/// Another thread ends each turn, so that neither side reads the clock for that. A reading costs 4 % of a proposal.
+/// Another thread ends each turn, so that neither side reads the clock for that. A reading costs
+/// 4 % of a proposal.
 static IS_RUNNING: AtomicBool = AtomicBool::new(false);
 
 fn begin_turn() {

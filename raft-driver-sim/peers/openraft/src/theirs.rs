@@ -1,4 +1,5 @@
-//! Three nodes of openraft. Entries are structs in a queue, and the network is a call of the other node.
+//! Three nodes of openraft. Entries are structs in a queue, and the network is a call of the other
+//! node.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;

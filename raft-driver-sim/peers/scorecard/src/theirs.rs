@@ -1,4 +1,5 @@
-//! Crate `raft` on the scorecard's network, with the whole documented cycle after every step and tick.
+//! Crate `raft` on the scorecard's network, with the whole documented cycle after every step and
+//! tick.
 
 use protobuf::Message as _;
 use raft::eraftpb::{HardState, Message};
@@ -41,7 +42,8 @@ impl Contender for Theirs {
         format!("raft, {switches}")
     }
 
-    /// The seed decides only the network: crate `raft` draws its timers from the system's generator.
+    /// The seed decides only the network: crate `raft` draws its timers from the system's
+    /// generator.
     fn node(&self, nodes: usize, index: usize, _: u64) -> TheirNode {
         let voters: Vec<u64> = (1..=nodes as u64).collect();
         let config = Config {

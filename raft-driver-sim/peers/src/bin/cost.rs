@@ -1,4 +1,5 @@
-//! `cost ours|theirs UNIT COUNT`: does a unit of work, for callgrind to count. `cost [UNIT]`: nanoseconds.
+//! `cost ours|theirs UNIT COUNT`: does a unit of work, for callgrind to count. `cost [UNIT]`:
+//! nanoseconds.
 
 #[path = "../ours/mod.rs"]
 mod ours;

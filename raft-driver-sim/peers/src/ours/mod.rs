@@ -1,6 +1,8 @@
-//! The units of work to measure: groups of nodes in memory, with all messages delivered at once and in order.
+//! The units of work to measure: groups of nodes in memory, with all messages delivered at once and
+//! in order.
 //!
-//! The functions that step a node are never inlined into the measuring loop, because a driver would not inline them.
+//! The functions that step a node are never inlined into the measuring loop, because a driver would
+//! not inline them.
 
 mod replicate;
 

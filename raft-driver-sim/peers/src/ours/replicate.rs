@@ -1,7 +1,7 @@
 //! Replication among three nodes through `Node`.
 //!
-//! Each command starts as a shared buffer of its own, as in crate `raft`, although `Node` only borrows it. A cheaper payload would make
-//! the comparison measure the payload.
+//! Each command starts as a shared buffer of its own, as in crate `raft`, although `Node` only
+//! borrows it. A cheaper payload would make the comparison measure the payload.
 
 use std::collections::VecDeque;
 use std::hint::black_box;
@@ -16,7 +16,8 @@ const LEADER: NodeId = NodeId(1);
 /// The length of an entry in bytes.
 const ENTRY: usize = 16;
 
-/// Nodes compact their logs after so many entries. Crate `raft` keeps the last ones, and `Node` those since its previous snapshot.
+/// Nodes compact their logs after so many entries. Crate `raft` keeps the last ones, and `Node`
+/// those since its previous snapshot.
 pub(crate) const COMPACT_AFTER: u64 = 1_024;
 pub(crate) const KEEP: u64 = 128;
 
@@ -25,7 +26,8 @@ pub(crate) fn payload(number: u64) -> Bytes {
     vec![number as u8; ENTRY].into()
 }
 
-/// The baseline that no implementation can avoid: three logs share each entry until they are compacted.
+/// The baseline that no implementation can avoid: three logs share each entry until they are
+/// compacted.
 pub(crate) fn only_payload(count: u64) {
     let mut logs = Vec::new();
     for entry in (0..count).map(payload) {
@@ -124,7 +126,8 @@ impl Cluster {
             let Replica { node, applied } = &mut self.replicas[id.0 as usize - 1];
             loop {
                 match node.next(|| self.now) {
-                    // The node's own log is its storage in memory, as `MemStorage` is for crate `raft`.
+                    // The node's own log is its storage in memory, as `MemStorage` is for crate
+                    // `raft`.
                     Next::Write(record) | Next::Rewrite(record) => drop(black_box(record)),
                     Next::Sync => node.synced(),
                     Next::Send { to, packet } => self.queue.push_back((id, to, packet)),

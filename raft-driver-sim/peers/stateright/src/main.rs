@@ -1,10 +1,11 @@
 //! Model-checks the real `Raft` with stateright: run `cargo run --release` in this directory.
 //!
-//! Any message that was ever sent may arrive at any time, any timer may fire, and any node may restart from its disk. No term may have two
-//! leaders. The program fails unless that holds with a correct driver, and is violated by a driver that does not persist votes.
+//! Any message that was ever sent may arrive at any time, any timer may fire, and any node may
+//! restart from its disk. No term may have two leaders. The program fails unless that holds with a
+//! correct driver, and is violated by a driver that does not persist votes.
 //!
-//! All searches have one term. Plain Raft runs on three nodes, with both drivers, and the default protocol on two. The counterexample's
-//! steps are printed.
+//! All searches have one term. Plain Raft runs on three nodes, with both drivers, and the default
+//! protocol on two. The counterexample's steps are printed.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -20,7 +21,8 @@ use stateright::{Checker, Model, Property};
 const SAFETY: &str = "no term has two leaders";
 const ELECTED: &str = "a leader is elected";
 
-/// A constant generator. Randomness affects only the lengths of timers, which the model ignores, and the first pre-vote nonce.
+/// A constant generator. Randomness affects only the lengths of timers, which the model ignores,
+/// and the first pre-vote nonce.
 #[derive(Clone, Debug)]
 struct Zeros;
 
@@ -48,7 +50,8 @@ struct Host {
 }
 
 impl Host {
-    /// What identifies a state. The numbers of the timers are left out, because they only grow, so no state would ever repeat.
+    /// What identifies a state. The numbers of the timers are left out, because they only grow, so
+    /// no state would ever repeat.
     fn key(&self) -> (&State, [bool; 3], HardState) {
         let armed = Timer::ALL.map(|timer| self.raft.armed(timer).is_some());
         (self.raft.state(), armed, self.disk)
@@ -71,8 +74,9 @@ impl PartialEq for Host {
 struct World {
     /// Node ids count from 0, and are indexes into this list.
     hosts: Vec<Host>,
-    /// Every message that was ever sent, with its receiver and its sender. It is sorted, so that the order of sending does not matter, and
-    /// a state always lists its transitions in the same order.
+    /// Every message that was ever sent, with its receiver and its sender. It is sorted, so that
+    /// the order of sending does not matter, and a state always lists its transitions in the same
+    /// order.
     network: Vec<(NodeId, NodeId, Message)>,
     /// Every election that was ever won.
     leaders: BTreeSet<(Term, NodeId)>,
@@ -107,7 +111,8 @@ impl Cluster {
         (Host { raft, disk }, actions)
     }
 
-    /// The driver. A crash between two actions needs no step of its own: `Persist` precedes all messages, and any message may be lost.
+    /// The driver. A crash between two actions needs no step of its own: `Persist` precedes all
+    /// messages, and any message may be lost.
     fn execute(&self, world: &mut World, id: NodeId, actions: Actions) {
         for action in actions {
             match action {
@@ -177,7 +182,8 @@ impl Model for Cluster {
         Some(world)
     }
 
-    /// Heartbeat rounds and pre-vote nonces need bounds too, because both grow without limit within one term.
+    /// Heartbeat rounds and pre-vote nonces need bounds too, because both grow without limit within
+    /// one term.
     fn within_boundary(&self, world: &World) -> bool {
         let mut states = world.hosts.iter().map(|host| host.raft.state());
         states.all(|state| {

@@ -14,7 +14,8 @@ pub(crate) struct Arguments {
     /// Run N consecutive seeds.
     #[arg(long, value_name = "N", default_value_t = 1)]
     runs: u64,
-    /// Print about the first N actions of each run, one JSON object per line, for spec/proof/sample.py.
+    /// Print about the first N actions of each run, one JSON object per line, for
+    /// spec/proof/sample.py.
     #[arg(long, value_name = "N")]
     sample: Option<u64>,
 }

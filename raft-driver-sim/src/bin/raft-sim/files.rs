@@ -1,4 +1,5 @@
-//! File handling for the command line: expands `~` and variables in paths, and accepts text files with a byte order mark.
+//! File handling for the command line: expands `~` and variables in paths, and accepts text files
+//! with a byte order mark.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,8 @@ pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().map(|path| expanded(&path))
 }
 
-/// Expands `~` and `$NAME`, which a shell leaves unexpanded in `--html=~/out.html` and inside quotes. A `$NAME` that is not set stays.
+/// Expands `~` and `$NAME`, which a shell leaves unexpanded in `--html=~/out.html` and inside
+/// quotes. A `$NAME` that is not set stays.
 fn expanded(path: &Path) -> PathBuf {
     let Some(text) = path.to_str() else {
         return path.to_owned();

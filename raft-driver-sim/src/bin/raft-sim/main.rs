@@ -53,10 +53,12 @@ enum Command {
     /// Run random clusters under random faults, and check that they stay safe and recover.
     #[command(after_help = EXIT_STATUS)]
     Swarm(swarm::Arguments),
-    /// Model-check a small cluster. With --members, inject every fault at every point of a scenario.
+    /// Model-check a small cluster. With --members, inject every fault at every point of a
+    /// scenario.
     #[command(after_help = explore::EXIT_STATUS)]
     Explore(explore::Arguments),
-    /// Check runs of the core, with membership changes, snapshots and crashes, against the proved specification.
+    /// Check runs of the core, with membership changes, snapshots and crashes, against the proved
+    /// specification.
     #[command(after_help = EXIT_STATUS)]
     Conform(conform::Arguments),
     /// Record one run and draw its timeline.
@@ -68,7 +70,8 @@ enum Command {
     /// Compare plain Raft with the default protocol on known network and machine failures.
     #[command(after_help = EXIT_STATUS)]
     Scenarios(scenarios::Arguments),
-    /// Benchmark elections: failover time, spurious leader changes, message counts and partial partitions.
+    /// Benchmark elections: failover time, spurious leader changes, message counts and partial
+    /// partitions.
     Scorecard(scorecard::Arguments),
 }
 

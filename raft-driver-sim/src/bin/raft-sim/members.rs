@@ -1,4 +1,5 @@
-//! `raft-sim swarm --members`: random faults for complete nodes, with storage, snapshots and clients.
+//! `raft-sim swarm --members`: random faults for complete nodes, with storage, snapshots and
+//! clients.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,11 +16,12 @@ use crate::files::{in_file, quoted, read_text};
 
 type Outcome = (Totals, Result<(), Failure>);
 
-/// A campaign of at least this many cluster-hours fails unless it reaches every coverage marker. A shorter campaign may miss the rarest
-/// markers by chance.
+/// A campaign of at least this many cluster-hours fails unless it reaches every coverage marker. A
+/// shorter campaign may miss the rarest markers by chance.
 const FULL_CAMPAIGN_HOURS: f64 = 500.0;
 
-/// How many stalls on full disks a campaign may count in a thousand runs. A shorter campaign gets its share, rounded up.
+/// How many stalls on full disks a campaign may count in a thousand runs. A shorter campaign gets
+/// its share, rounded up.
 const STALLS_PER_THOUSAND_RUNS: u64 = 2;
 
 /// The workload and transport that a campaign tests.
@@ -234,7 +236,8 @@ fn traced(trace: bool, run: impl FnOnce(Option<&mut dyn Observer>) -> Outcome) -
 }
 
 fn shrink(mode: Mode, seed: u64, file: &Path) -> Result<(), String> {
-    // Shrinking repeats the run hundreds of times. If the failure is a panic, each of these runs would print it.
+    // Shrinking repeats the run hundreds of times. If the failure is a panic, each of these runs
+    // would print it.
     let hook = panic::take_hook();
     panic::set_hook(Box::new(|_| {}));
     let script = (mode.shrink)(seed);

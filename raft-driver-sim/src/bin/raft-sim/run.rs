@@ -43,7 +43,8 @@ struct Source {
     /// Record a scenario: the name of a built-in one (see --list), or a TOML file.
     #[arg(long, value_name = "NAME|FILE", value_parser = files::path())]
     scenario: Option<PathBuf>,
-    /// Record the first twelve seconds of a fault from the table of `raft-sim scenarios`, such as S6.
+    /// Record the first twelve seconds of a fault from the table of `raft-sim scenarios`, such as
+    /// S6.
     #[arg(long, value_name = "ID")]
     row: Option<String>,
     /// Record the run of `raft-sim swarm --seed N`.
@@ -72,7 +73,8 @@ pub(crate) struct Output {
     /// Write the timeline as an SVG image.
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     svg: Option<PathBuf>,
-    /// The time window of the SVG image, such as 500ms..2s [default: the scenario's window, or the whole run].
+    /// The time window of the SVG image, such as 500ms..2s [default: the scenario's window, or the
+    /// whole run].
     #[arg(long, value_name = "FROM..TO", requires = "svg")]
     window: Option<String>,
     /// Write a trace with one JSON object per line (see raft-core/docs/internals/timelines.md).
@@ -92,7 +94,8 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     finish(record(arguments), &arguments.output)
 }
 
-/// Writes the output files and reports whether the run failed. The range is the default window of the SVG image, in nanoseconds.
+/// Writes the output files and reports whether the run failed. The range is the default window of
+/// the SVG image, in nanoseconds.
 pub(crate) fn finish(
     recorded: Result<(Recording, core::ops::Range<u64>), String>,
     output: &Output,

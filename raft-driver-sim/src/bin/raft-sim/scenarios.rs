@@ -1,4 +1,5 @@
-//! `raft-sim scenarios`: measures plain Raft and the default protocol on known network and machine failures.
+//! `raft-sim scenarios`: measures plain Raft and the default protocol on known network and machine
+//! failures.
 
 use std::process::ExitCode;
 

@@ -14,7 +14,8 @@ use serde_json::json;
 
 use crate::files;
 
-/// The options of `explore` that apply only to model checking the core, and so conflict with `--members`.
+/// The options of `explore` that apply only to model checking the core, and so conflict with
+/// `--members`.
 const CORE_OPTIONS: [&str; 19] = [
     "nodes",
     "terms",
@@ -40,7 +41,8 @@ const CORE_OPTIONS: [&str; 19] = [
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Complete nodes")]
 pub(crate) struct Members {
-    /// Test complete nodes, including their storage: replay short scenarios with every kind of fault injected at every point.
+    /// Test complete nodes, including their storage: replay short scenarios with every kind of
+    /// fault injected at every point.
     #[arg(long, conflicts_with_all = CORE_OPTIONS)]
     pub(crate) members: bool,
     /// Run only these scenarios, such as failover,healing [default: all].
@@ -118,7 +120,8 @@ impl Members {
     }
 }
 
-/// Runs the searches in parallel, one scenario per thread at a time, and returns the outcomes in the order of `searches`.
+/// Runs the searches in parallel, one scenario per thread at a time, and returns the outcomes in
+/// the order of `searches`.
 fn run_all(searches: &[Search], threads: usize) -> Vec<Outcome> {
     let next = AtomicUsize::new(0);
     let work = || {

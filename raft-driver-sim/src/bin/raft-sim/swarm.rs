@@ -31,7 +31,8 @@ pub(crate) struct Arguments {
     /// Print the results as one JSON object.
     #[arg(long)]
     json: bool,
-    /// Where to write the first failing run, after shrinking it [default: raft-sim-failure.json, or raft-sim-failure.toml with --members].
+    /// Where to write the first failing run, after shrinking it [default: raft-sim-failure.json, or
+    /// raft-sim-failure.toml with --members].
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     failure: Option<PathBuf>,
     /// Replay the run in a file that --failure wrote.
@@ -46,7 +47,8 @@ pub(crate) struct Arguments {
     /// With --members: keep running seeds until N hours of cluster time have been simulated.
     #[arg(long, value_name = "N", requires = "members", conflicts_with = "runs")]
     hours: Option<u32>,
-    /// With --members: print the steps of one seed or replayed file, and write its timeline to this HTML file.
+    /// With --members: print the steps of one seed or replayed file, and write its timeline to this
+    /// HTML file.
     #[arg(long, value_name = "FILE", value_parser = files::path(), requires = "members", conflicts_with_all = ["runs", "hours"])]
     html: Option<PathBuf>,
     /// With --members: test the key/value store through the Redis protocol.

@@ -119,7 +119,8 @@ pub(super) fn fail_no_agree<O: Observer>(lab: &mut Harness<O>) -> Result<(), Str
     Ok(())
 }
 
-/// Repeats a test until it runs without an election interfering, which the test reports by returning true.
+/// Repeats a test until it runs without an election interfering, which the test reports by
+/// returning true.
 fn in_one_term<O: Observer>(
     lab: &mut Harness<O>,
     mut test: impl FnMut(&mut Harness<O>) -> Result<bool, String>,
@@ -226,7 +227,8 @@ pub(super) fn count<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> {
             "too many or few RPCs ({elected}) to elect initial leader"
         ));
     }
-    // With ordered delivery, each response commits one entry. With reordering, most entries are rejected and then resent together.
+    // With ordered delivery, each response commits one entry. With reordering, most entries are
+    // rejected and then resent together.
     if lab.world.seed() % 2 == 1 {
         lab.deliver_in_order();
     }

@@ -1,11 +1,12 @@
-//! Tracks the commands that servers apply, and checks that all apply the same commands in the same order, as the lab's `config.go` does.
+//! Tracks the commands that servers apply, and checks that all apply the same commands in the same
+//! order, as the lab's `config.go` does.
 
 use raft_core::LogIndex;
 
 use crate::world::Entry;
 
-/// The state machines of all servers. Commands are numbered separately from entries, because the no-op entry of a new leader is not a
-/// command.
+/// The state machines of all servers. Commands are numbered separately from entries, because the
+/// no-op entry of a new leader is not a command.
 #[derive(Debug, Default)]
 pub(super) struct Applied {
     /// Each committed entry: its command, and the number of commands up to it.
@@ -68,7 +69,8 @@ impl Applied {
         entry.map_or(0, |entry| self.entries[entry].1)
     }
 
-    /// `nCommitted`: the number of servers that hold this command, and the command. Command 1 is the first.
+    /// `nCommitted`: the number of servers that hold this command, and the command. Command 1 is
+    /// the first.
     pub(super) fn committed(&self, number: usize) -> (usize, Option<u64>) {
         let holds = |held: &&usize| self.up_to(LogIndex(**held as u64)) >= number;
         let command = self.commands.get(number - 1).copied();

@@ -1,4 +1,5 @@
-//! The clients of Lab 4, which the lab calls clerks. Each has a client session, and may send its requests to any server.
+//! The clients of Lab 4, which the lab calls clerks. Each has a client session, and may send its
+//! requests to any server.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -58,7 +59,8 @@ pub(super) struct Service<'a> {
     pub(super) random: Random,
     /// How long a clerk with a script waits between two commands.
     pub(super) think_time: Duration,
-    /// All operations in log order. Checking linearizability can take hours if they are in another order.
+    /// All operations in log order. Checking linearizability can take hours if they are in another
+    /// order.
     pub(super) history: BTreeMap<usize, Operation<Command, String>>,
     places: BTreeMap<(SessionId, u64), usize>,
     pub(super) leaders_lost: u64,
@@ -199,7 +201,8 @@ impl<'a> Service<'a> {
         self.schedule(after, Event::Alarm { clerk, number });
     }
 
-    /// Sends a message between a clerk and a server, with the same loss and delay as between servers.
+    /// Sends a message between a clerk and a server, with the same loss and delay as between
+    /// servers.
     fn send(&mut self, event: Event) {
         let [requests, responses] = self.network.conditions();
         let conditions = match event {

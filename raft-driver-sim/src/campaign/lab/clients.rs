@@ -53,7 +53,8 @@ fn churn<O: Observer>(
     if lab.stops_clients {
         return None;
     }
-    // Several servers may believe that they are the leader. The client uses the last one that accepts the command.
+    // Several servers may believe that they are the leader. The client uses the last one that
+    // accepts the command.
     let command = lab.draw();
     let servers = lab.world.node_ids();
     let taken = servers.filter_map(|server| lab.start(server, command));

@@ -18,7 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLLS: usize = 30;
 
 impl<O: Observer> Harness<O> {
-    /// `Start`: submits a command to a server. A leader returns the number of the command and its own term.
+    /// `Start`: submits a command to a server. A leader returns the number of the command and its
+    /// own term.
     pub(super) fn start(&mut self, server: NodeId, command: u64) -> Option<(usize, Term)> {
         let position = self.world.propose(server, &[command]).ok()?;
         let applied = self.world.applied(server);
@@ -53,7 +54,8 @@ impl<O: Observer> Harness<O> {
         }
     }
 
-    /// `one`: submits a command to a leader, retrying until `servers` servers have applied it. Returns the command's number.
+    /// `one`: submits a command to a leader, retrying until `servers` servers have applied it.
+    /// Returns the command's number.
     pub(super) fn one(&mut self, command: u64, servers: usize) -> Result<usize, String> {
         self.run_one(One::new(self.world.now(), command, servers))
     }
@@ -82,7 +84,8 @@ impl<O: Observer> Harness<O> {
         }
     }
 
-    /// `wait`: waits until `servers` servers have applied a command, and returns it. `None` if a server has moved past `term`.
+    /// `wait`: waits until `servers` servers have applied a command, and returns it. `None` if a
+    /// server has moved past `term`.
     pub(super) fn wait(
         &mut self,
         number: usize,

@@ -1,5 +1,6 @@
-//! Measures the effect of resetting the election timer on heartbeats and votes ("postponing" elections). Our results are listed next to
-//! those of a write-up of the lab, which the table calls "the document".
+//! Measures the effect of resetting the election timer on heartbeats and votes ("postponing"
+//! elections). Our results are listed next to those of a write-up of the lab, which the table calls
+//! "the document".
 
 use core::fmt;
 
@@ -59,7 +60,8 @@ pub struct Row {
     pub failed_runs: Option<usize>,
 }
 
-/// A comparison of this implementation with a write-up of the lab, with and without heartbeats resetting the election timer.
+/// A comparison of this implementation with a write-up of the lab, with and without heartbeats
+/// resetting the election timer.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Comparison {
     /// One row for each variant of each test.
@@ -67,7 +69,8 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Runs each variant of each test with all seeds. Tests outside Lab 3A are skipped, because the write-up does not cover them.
+    /// Runs each variant of each test with all seeds. Tests outside Lab 3A are skipped, because the
+    /// write-up does not cover them.
     pub fn run(tests: &[Test], seeds: impl IntoIterator<Item = u64> + Clone) -> Self {
         let documented = WRITE_UP.iter().filter(|(test, _)| tests.contains(test));
         let all = documented.flat_map(|line| VARIANTS.map(|variant| (line, variant)));

@@ -1,4 +1,5 @@
-//! The test harness for Lab 3, modelled on the lab's `config.go`. It connects, disconnects and crashes servers, and provides the checks.
+//! The test harness for Lab 3, modelled on the lab's `config.go`. It connects, disconnects and
+//! crashes servers, and provides the checks.
 
 use core::time::Duration;
 
@@ -39,7 +40,8 @@ pub(super) struct Harness<O> {
     pub(super) stops_clients: bool,
     /// The commands that churning clients saw committed.
     pub(super) acknowledged: Vec<u64>,
-    /// Set while there is no leader: the term of the lost one, and the time since which a majority can communicate.
+    /// Set while there is no leader: the term of the lost one, and the time since which a majority
+    /// can communicate.
     awaited: Option<(Term, Option<Time>)>,
 }
 
@@ -149,8 +151,8 @@ impl<O: Observer> Harness<O> {
         stats.request_bytes + stats.response_bytes
     }
 
-    /// `checkOneLeader`: polls for a leader up to ten times, about every half second, and returns the one with the highest term. Fails if a
-    /// term has two leaders.
+    /// `checkOneLeader`: polls for a leader up to ten times, about every half second, and returns
+    /// the one with the highest term. Fails if a term has two leaders.
     pub(super) fn check_one_leader(&mut self) -> Result<NodeId, String> {
         for _ in 0..MAX_POLLS {
             let wait = 450 + self.random.below(100);
@@ -171,7 +173,8 @@ impl<O: Observer> Harness<O> {
         Err("expected one leader, got none".to_owned())
     }
 
-    /// `checkTerms`: all connected servers are in the same term. On the unreliable network they get up to T to converge.
+    /// `checkTerms`: all connected servers are in the same term. On the unreliable network they get
+    /// up to T to converge.
     pub(super) fn check_terms(&mut self) -> Result<Term, String> {
         let timeout = match self.network {
             Network::Reliable => Duration::ZERO,
@@ -245,7 +248,8 @@ impl<O: Observer> Harness<O> {
         self.world.crash(server);
     }
 
-    /// `start1`: crashes the server if it runs, and starts it from its disk. It is not connected yet.
+    /// `start1`: crashes the server if it runs, and starts it from its disk. It is not connected
+    /// yet.
     pub(super) fn restart(&mut self, server: NodeId) {
         self.crash(server);
         self.world.restart(server);
@@ -298,7 +302,8 @@ impl<O: Observer> Harness<O> {
             .filter(|node| self.is_connected(*node))
     }
 
-    /// Updates the start of the wait for a leader. Only time during which a majority can communicate counts against the limit.
+    /// Updates the start of the wait for a leader. Only time during which a majority can
+    /// communicate counts against the limit.
     fn mark_time(&mut self) {
         let majority = self.connected().count() > self.connected.len() / 2;
         if let Some((_, since)) = &mut self.awaited {

@@ -1,28 +1,36 @@
 //! The tests of MIT 6.5840 Lab 3 (Raft) and Lab 4 (a key/value service on it) in simulated time.
 //!
-//! The tests follow the 2024 versions of the lab's `test_test.go` and `config.go`, on a network modelled on its `labrpc`:
+//! The tests follow the 2024 versions of the lab's `test_test.go` and `config.go`, on a network
+//! modelled on its `labrpc`:
 //!
-//! - Requests and responses are separate messages. A request to or from a disconnected server is lost, and so is the response of a
-//!   disconnected server. The core does not need to be notified of that.
-//! - On [`Network::Reliable`], a message takes 20 to 100 µs, which represents the lab's delays for goroutines and encoding. Two candidates
-//!   split the vote if they start within one round trip, so a network that is ten times slower has ten times as many split votes.
-//! - [`Network::Unreliable`] adds 0 to 26 ms to requests, and drops 10 % of requests and responses. A server may then miss the first
-//!   heartbeat, so the tests of Lab 3A wait up to one election timeout for all terms to agree.
-//! - The heartbeat interval is 100 ms, the shortest that the lab allows. The minimum election timeout is 300 ms.
+//! - Requests and responses are separate messages. A request to or from a disconnected server is
+//!   lost, and so is the response of a disconnected server. The core does not need to be notified
+//!   of that.
+//! - On [`Network::Reliable`], a message takes 20 to 100 µs, which represents the lab's delays for
+//!   goroutines and encoding. Two candidates split the vote if they start within one round trip, so
+//!   a network that is ten times slower has ten times as many split votes.
+//! - [`Network::Unreliable`] adds 0 to 26 ms to requests, and drops 10 % of requests and responses.
+//!   A server may then miss the first heartbeat, so the tests of Lab 3A wait up to one election
+//!   timeout for all terms to agree.
+//! - The heartbeat interval is 100 ms, the shortest that the lab allows. The minimum election
+//!   timeout is 300 ms.
 //!
-//! The lab's limits apply: a leader within five seconds, one leader per term, at most ten heartbeat rounds per second, and 120 seconds per
-//! test. A term change without a failure, which is only a warning in the lab, fails the test. All servers must apply the same commands in
-//! the same order, without gaps. In addition, the simulator checks its invariants after every step.
+//! The lab's limits apply: a leader within five seconds, one leader per term, at most ten heartbeat
+//! rounds per second, and 120 seconds per test. A term change without a failure, which is only a
+//! warning in the lab, fails the test. All servers must apply the same commands in the same order,
+//! without gaps. In addition, the simulator checks its invariants after every step.
 //!
-//! The lab numbers log entries. These tests number commands instead, because a leader starts its term with a no-op entry.
+//! The lab numbers log entries. These tests number commands instead, because a leader starts its
+//! term with a no-op entry.
 //!
-//! The servers of Lab 4 are [complete nodes](crate::cluster). They replicate entries over ordered streams, where packet loss appears as
-//! delay. A node compacts its log at twice the size of its snapshot, so a log may exceed the lab's limit of 8,000 bytes once the snapshot
-//! exceeds 2,000 bytes. The clients are [sessions](raft_replica::Session) on the same network. They wait 15 ms between operations, so that
-//! they perform about as many as in the lab's sample output.
+//! The servers of Lab 4 are [complete nodes](crate::cluster). They replicate entries over ordered
+//! streams, where packet loss appears as delay. A node compacts its log at twice the size of its
+//! snapshot, so a log may exceed the lab's limit of 8,000 bytes once the snapshot exceeds 2,000
+//! bytes. The clients are [sessions](raft_replica::Session) on the same network. They wait 15 ms
+//! between operations, so that they perform about as many as in the lab's sample output.
 //!
-//! As in the lab, the RPC count is the number of requests sent. The byte count covers requests sent and responses delivered, as encoded by
-//! [`raft_core::wire`].
+//! As in the lab, the RPC count is the number of requests sent. The byte count covers requests sent
+//! and responses delivered, as encoded by [`raft_core::wire`].
 
 mod agreement;
 mod applied;
@@ -111,7 +119,8 @@ pub struct Lab {
     pub network: Network,
     /// The protocol. Default: [`Protocol::Standard`].
     pub protocol: Protocol,
-    /// Whether heartbeats and granted votes reset the election timer. Default: yes. Lab 4 ignores this and always resets it.
+    /// Whether heartbeats and granted votes reset the election timer. Default: yes. Lab 4 ignores
+    /// this and always resets it.
     pub postponing: bool,
 }
 

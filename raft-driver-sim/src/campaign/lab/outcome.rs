@@ -31,7 +31,8 @@ pub struct Outcome {
     pub terms: u64,
     /// The number of disconnected leaders.
     pub leaders_lost: u64,
-    /// The number of terms beyond the minimum, which is one plus one for each lost leader. Split votes and spurious elections add to it.
+    /// The number of terms beyond the minimum, which is one plus one for each lost leader. Split
+    /// votes and spurious elections add to it.
     pub excess_terms: u64,
     /// How long each election took, measured from the moment at which a majority could communicate.
     #[serde(rename = "seconds_to_leader", serialize_with = "all_seconds")]

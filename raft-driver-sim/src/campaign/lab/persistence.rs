@@ -59,7 +59,8 @@ pub(super) fn persist2<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> 
     Ok(())
 }
 
-/// The leader and a follower crash, and the leader restarts together with a server that was disconnected.
+/// The leader and a follower crash, and the leader restarts together with a server that was
+/// disconnected.
 pub(super) fn persist3<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> {
     lab.one(101, 3)?;
     let leader = lab.check_one_leader()?;
@@ -78,8 +79,9 @@ pub(super) fn persist3<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> 
     Ok(())
 }
 
-/// Figure 8 of the paper: leaders crash soon after accepting a command, so their successors find uncommitted entries from old terms. On the
-/// unreliable network they are disconnected instead, and most responses are delayed from round 200 on.
+/// Figure 8 of the paper: leaders crash soon after accepting a command, so their successors find
+/// uncommitted entries from old terms. On the unreliable network they are disconnected instead, and
+/// most responses are delayed from round 200 on.
 pub(super) fn figure8<O: Observer>(lab: &mut Harness<O>, network: Network) -> Result<(), String> {
     lab.one_random(1)?;
     for round in 0..1_000 {
@@ -129,7 +131,8 @@ pub(super) fn unreliable_agree<O: Observer>(lab: &mut Harness<O>) -> Result<(), 
     Ok(())
 }
 
-/// Servers come and go while three clients work. Every command that a client saw committed is in the log at the end.
+/// Servers come and go while three clients work. Every command that a client saw committed is in
+/// the log at the end.
 pub(super) fn churn<O: Observer>(lab: &mut Harness<O>) -> Result<(), String> {
     for number in 0..3 {
         let started = None;

@@ -1,4 +1,5 @@
-//! Observes a test, to time its elections, enforce the heartbeat limit and check the applied commands.
+//! Observes a test, to time its elections, enforce the heartbeat limit and check the applied
+//! commands.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -27,7 +28,8 @@ impl Observer for Recorder {
         match observation {
             Observation::Action(Action::Leadership(Leadership::Gained { term, .. })) => {
                 self.elected.push((time, *term));
-                // Count each leadership separately, because its first round is sent immediately on election.
+                // Count each leadership separately, because its first round is sent immediately on
+                // election.
                 self.rounds_of(node).clear();
             }
             Observation::Action(Action::Leadership(Leadership::RoundStarted { .. })) => {

@@ -23,7 +23,8 @@ const MAX_SNAPSHOT_BYTES: usize = 500;
 /// The number of operations of the speed tests, and how many the lab wants in a heartbeat interval.
 const OPERATIONS: u32 = 1_000;
 const PER_HEARTBEAT: u32 = 3;
-/// A client waits between two operations, so that it runs about as many as in the lab's sample output.
+/// A client waits between two operations, so that it runs about as many as in the lab's sample
+/// output.
 const CLIENT_THINK_TIME: Duration = Duration::from_millis(15);
 
 /// What `GenericTest` does to the servers and the network.
@@ -242,7 +243,8 @@ fn share_keys(client: u64, clients: u64, stops: Rc<Cell<bool>>, count: Rc<Cell<u
     })
 }
 
-/// `checkClntAppends`: everything that a client appended occurs in the value exactly once, and in order.
+/// `checkClntAppends`: everything that a client appended occurs in the value exactly once, and in
+/// order.
 fn check_appends(value: &str, client: u64, count: u64) -> Result<(), String> {
     let mut behind = 0;
     for number in 0..count {
@@ -260,8 +262,8 @@ fn check_appends(value: &str, client: u64, count: u64) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that logs are compacted. A member lets its log grow to twice the size of its snapshot, to avoid rewriting a large state too
-/// often. The lab's limit applies to the rest.
+/// Checks that logs are compacted. A member lets its log grow to twice the size of its snapshot, to
+/// avoid rewriting a large state too often. The lab's limit applies to the rest.
 fn check_log_size(service: &Service<'_>) -> Result<(), String> {
     let cluster = &service.cluster;
     for server in cluster.node_ids() {

@@ -10,7 +10,8 @@ const STATE_BYTES: u64 = 128;
 /// An entry on a disk: term, kind, length, checksum, and a command of 8 bytes.
 const ENTRY_BYTES: u64 = 8 + 1 + 4 + 4 + 8;
 
-/// `snapcommon`: with a fault, one server after another misses so many commands that it needs a snapshot.
+/// `snapcommon`: with a fault, one server after another misses so many commands that it needs a
+/// snapshot.
 pub(super) fn snapshots<O: Observer>(
     lab: &mut Harness<O>,
     fault: Option<Change<O>>,

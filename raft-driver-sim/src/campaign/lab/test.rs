@@ -48,8 +48,8 @@ impl fmt::Display for Part {
     }
 }
 
-/// Defines [`Test`]. Each line has the variant, its name for `--test`, its part, its function and title in `test_test.go`, and the number
-/// of servers.
+/// Defines [`Test`]. Each line has the variant, its name for `--test`, its part, its function and
+/// title in `test_test.go`, and the number of servers.
 macro_rules! tests {
     ($($test:ident $name:literal $part:ident $function:literal $title:literal $servers:literal)*) => {
         /// The tests of Lab 3 and Lab 4.

@@ -1,5 +1,5 @@
-//! Measures how plain Raft and the default protocol behave under known network and machine failures. The failures are listed in
-//! `scenarios/bad-networks.toml`.
+//! Measures how plain Raft and the default protocol behave under known network and machine
+//! failures. The failures are listed in `scenarios/bad-networks.toml`.
 
 use core::fmt;
 use core::time::Duration;
@@ -56,16 +56,19 @@ pub struct BadNetwork {
 pub enum Best {
     /// The leader keeps its leadership.
     LeaderStays,
-    /// One new leader is elected and keeps its leadership. An election attempt may occasionally fail.
+    /// One new leader is elected and keeps its leadership. An election attempt may occasionally
+    /// fail.
     ReplacedOnce,
     /// No node can become leader, and the term does not increase.
     NoLeader,
 }
 
-/// How a protocol behaves under one failure, averaged over the seeds. Each run is observed for 60 seconds.
+/// How a protocol behaves under one failure, averaged over the seeds. Each run is observed for 60
+/// seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Outcome {
-    /// The percentage of the second half of the run during which a leader could exchange messages with a majority.
+    /// The percentage of the second half of the run during which a leader could exchange messages
+    /// with a majority.
     pub available: f64,
     /// The number of leaders elected after the fault started.
     pub changes: f64,
@@ -169,8 +172,8 @@ impl BadNetwork {
         .with_conditions(Conditions::delay(delay).with_loss(loss.unwrap_or(Chance::NEVER)))
     }
 
-    /// Runs a world until the fault starts. Returns the script for the next `duration`, with node ids mapped so that the script's node 0 is
-    /// the leader.
+    /// Runs a world until the fault starts. Returns the script for the next `duration`, with node
+    /// ids mapped so that the script's node 0 is the leader.
     fn start<O: Observer>(
         &self,
         world: &mut World<O>,

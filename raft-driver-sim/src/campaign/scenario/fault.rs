@@ -1,4 +1,5 @@
-//! Faults as plain data, so that the swarm can generate and shrink them, and files can store them as text.
+//! Faults as plain data, so that the swarm can generate and shrink them, and files can store them
+//! as text.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -22,7 +23,8 @@ pub struct Step {
     pub fault: Fault,
 }
 
-/// The nodes that a fault affects. The leader is the one with the highest term at the moment when the fault is injected.
+/// The nodes that a fault affects. The leader is the one with the highest term at the moment when
+/// the fault is injected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Nodes {
     /// These nodes.
@@ -65,7 +67,8 @@ pub enum Fault {
     Duplication(Chance),
 }
 
-/// A fault or request for one node. Most variants correspond to a method of [`World`](crate::World).
+/// A fault or request for one node. Most variants correspond to a method of
+/// [`World`](crate::World).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeFault {
     /// The machine loses power, and unsynced writes may be lost.
@@ -110,8 +113,8 @@ pub enum NodeFault {
     AllowCampaigns,
     /// The clock runs at this rate.
     Clock(ClockRate),
-    /// The end of the log advances to this index in the cluster's highest term, unless it is already later. Only for nodes that replicate
-    /// no log.
+    /// The end of the log advances to this index in the cluster's highest term, unless it is
+    /// already later. Only for nodes that replicate no log.
     Log(LogIndex),
     /// Sets how long disk writes take.
     Disk(RangeInclusive<Duration>),
@@ -136,8 +139,8 @@ impl NodeFault {
 }
 
 impl Fault {
-    /// Returns the same fault with node ids mapped by `rename`. The result is `None` if `rename` drops all of the affected nodes, or a node
-    /// that the fault cannot do without.
+    /// Returns the same fault with node ids mapped by `rename`. The result is `None` if `rename`
+    /// drops all of the affected nodes, or a node that the fault cannot do without.
     pub fn renamed(&self, mut rename: impl FnMut(NodeId) -> Option<NodeId>) -> Option<Fault> {
         fn set(nodes: &Nodes, rename: &mut impl FnMut(NodeId) -> Option<NodeId>) -> Option<Nodes> {
             let Nodes::These(nodes) = nodes else {
@@ -203,7 +206,8 @@ impl Fault {
     }
 }
 
-/// `Some(true)` if a fault requires a replicated log, `Some(false)` if it requires a world without one, and `None` if either will do.
+/// `Some(true)` if a fault requires a replicated log, `Some(false)` if it requires a world without
+/// one, and `None` if either will do.
 fn needs_log(fault: &Fault) -> Option<bool> {
     match fault {
         Fault::Node(_, NodeFault::Log(_)) => Some(false),
@@ -218,7 +222,8 @@ fn needs_log(fault: &Fault) -> Option<bool> {
     }
 }
 
-/// Checks that the steps are sorted by time, refer to existing nodes, and match whether the world replicates a log.
+/// Checks that the steps are sorted by time, refer to existing nodes, and match whether the world
+/// replicates a log.
 pub(crate) fn check_script(script: &[Step], settings: &Settings) -> Result<(), ScenarioError> {
     let nodes = settings.nodes;
     let mut before = Duration::ZERO;

@@ -10,7 +10,8 @@ use crate::time::Time;
 use crate::world::{Observer, World};
 
 impl<O: Observer> World<O> {
-    /// Injects the steps of a script at their times after `begin`, and returns after the last one. The steps must be sorted by time.
+    /// Injects the steps of a script at their times after `begin`, and returns after the last one.
+    /// The steps must be sorted by time.
     ///
     /// # Errors
     ///
@@ -130,7 +131,8 @@ impl<O: Observer> World<O> {
         }
     }
 
-    /// Advances a follower's clock until its election timer fires, once for each of the two parts of its timeout.
+    /// Advances a follower's clock until its election timer fires, once for each of the two parts
+    /// of its timeout.
     fn campaign(&mut self, node: NodeId) {
         for _ in 0..2 {
             let follows = self

@@ -2,8 +2,9 @@
 //!
 //! # Scenario files
 //!
-//! A scenario is a TOML file that describes a simulated cluster and a script of faults. Run one with `raft-sim run --scenario FILE`. The
-//! built-in scenarios in `scenarios/` are good starting points.
+//! A scenario is a TOML file that describes a simulated cluster and a script of faults. Run one
+//! with `raft-sim run --scenario FILE`. The built-in scenarios in `scenarios/` are good starting
+//! points.
 //!
 //! ```toml
 //! title = "The leader crashes, and another is elected"
@@ -33,12 +34,14 @@
 //! | `heartbeats-stretched = 10` | simulates a driver bug: the heartbeat interval is ten times too long |
 //! | `lab3a` | runs a Lab 3A test (`"initial"`, `"reelection"` or `"many"`) in place of `nodes`, `duration` and `script` |
 //!
-//! Durations are written like `50ms`, `1.5s` or `1m30s`. `heartbeat` can be at most a third of `election-timeout`.
+//! Durations are written like `50ms`, `1.5s` or `1m30s`. `heartbeat` can be at most a third of
+//! `election-timeout`.
 //!
 //! # Faults
 //!
-//! Each line of `script` is a time followed by a fault, in chronological order. `WHO`, `A` and `B` are `leader`, `followers`, `all`, or
-//! node ids such as `0, 2`. Roles are evaluated when the fault happens.
+//! Each line of `script` is a time followed by a fault, in chronological order. `WHO`, `A` and `B`
+//! are `leader`, `followers`, `all`, or node ids such as `0, 2`. Roles are evaluated when the fault
+//! happens.
 //!
 //! | fault | effect |
 //! |---|---|
@@ -62,7 +65,8 @@
 //!
 //! # Log replication
 //!
-//! By default the nodes only elect a leader. Add a `[log]` table, even an empty one, to replicate commands and enable the faults below.
+//! By default the nodes only elect a leader. Add a `[log]` table, even an empty one, to replicate
+//! commands and enable the faults below.
 //!
 //! ```toml
 //! [log]
@@ -204,7 +208,8 @@ impl Scenario {
         file::parse(text)
     }
 
-    /// Runs the scenario and records it. `command` is stored in the recording as the command that reproduces the run.
+    /// Runs the scenario and records it. `command` is stored in the recording as the command that
+    /// reproduces the run.
     pub fn record(&self, seed: u64, command: &str) -> Recording {
         let mut recording = match &self.run {
             Run::Lab(lab, test) => lab.record(*test, seed),
@@ -252,7 +257,8 @@ pub fn duration(text: &str) -> Result<Duration, ScenarioError> {
 ///
 /// # Errors
 ///
-/// Returns a [`ScenarioError`] if either end is not a duration, or the window ends before it starts.
+/// Returns a [`ScenarioError`] if either end is not a duration, or the window ends before it
+/// starts.
 pub fn window(text: &str) -> Result<Range<u64>, ScenarioError> {
     text.parse()
         .map(|Spans(range)| nanos(*range.start())..nanos(*range.end()))

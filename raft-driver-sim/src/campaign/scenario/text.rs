@@ -1,4 +1,5 @@
-//! Parses and prints faults. A printed fault parses back to the same value, so failure files can store faults as text.
+//! Parses and prints faults. A printed fault parses back to the same value, so failure files can
+//! store faults as text.
 
 use core::fmt;
 use core::str::FromStr;

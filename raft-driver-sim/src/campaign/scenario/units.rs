@@ -1,4 +1,5 @@
-//! Parses and prints durations, ranges and percentages. It uses only integers, so a scenario means the same on every machine.
+//! Parses and prints durations, ranges and percentages. It uses only integers, so a scenario means
+//! the same on every machine.
 
 use core::fmt;
 use core::ops::RangeInclusive;

@@ -1,4 +1,5 @@
-//! The scorecard's simulated network, which advances in steps of 1 ms and works with any [`Contender`].
+//! The scorecard's simulated network, which advances in steps of 1 ms and works with any
+//! [`Contender`].
 
 use crate::random::{Chance, Random, Stream};
 

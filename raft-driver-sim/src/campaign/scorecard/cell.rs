@@ -38,7 +38,8 @@ impl Cell {
         }
     }
 
-    /// A quantile of the samples. The ranks that bound its confidence interval follow from the binomial distribution.
+    /// A quantile of the samples. The ranks that bound its confidence interval follow from the
+    /// binomial distribution.
     pub(super) fn quantile(name: &'static str, samples: &[f64], quantile: f64) -> Cell {
         let mut sorted = samples.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -60,8 +61,8 @@ impl Cell {
         }
     }
 
-    /// The maximum of the samples. Its interval starts at the fourth largest, because a bootstrap resample misses the three largest with a
-    /// probability of about 5 % (e^-3).
+    /// The maximum of the samples. Its interval starts at the fourth largest, because a bootstrap
+    /// resample misses the three largest with a probability of about 5 % (e^-3).
     pub(super) fn max(name: &'static str, samples: &[f64]) -> Cell {
         let mut sorted = samples.to_vec();
         sorted.sort_by(|a, b| b.total_cmp(a));

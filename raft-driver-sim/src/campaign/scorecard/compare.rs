@@ -28,7 +28,8 @@ pub struct Judged {
     pub theirs: Cell,
     /// How ours compares with theirs.
     pub verdict: Verdict,
-    /// The factor by which ours is better: theirs divided by ours, or the inverse if higher is better.
+    /// The factor by which ours is better: theirs divided by ours, or the inverse if higher is
+    /// better.
     pub factor: f64,
 }
 
@@ -60,7 +61,8 @@ pub fn compare(ours: &Card, theirs: &Card) -> Comparison {
     }
 }
 
-/// Combines several cards into one with the best value of each cell, which is harder to beat than any single configuration.
+/// Combines several cards into one with the best value of each cell, which is harder to beat than
+/// any single configuration.
 pub fn best(name: &str, cards: &[Card]) -> Card {
     let rows = match cards {
         [] => Vec::new(),

@@ -1,4 +1,5 @@
-//! The four measurements of a cluster: cold start, failover, steady-state traffic and spurious elections.
+//! The four measurements of a cluster: cold start, failover, steady-state traffic and spurious
+//! elections.
 
 use super::arena::Arena;
 use super::{Cell, Contender, Node, Row, Sizes};
@@ -8,7 +9,8 @@ use crate::random::{Random, Stream};
 const LEADER_TIMEOUT_MS: u64 = 600_000;
 /// How long the cluster runs after its first election before a measurement starts, in milliseconds.
 const WARM_UP_MS: u64 = 2_000;
-/// The crash is delayed by a random time below this many milliseconds, so that it falls anywhere between two heartbeats.
+/// The crash is delayed by a random time below this many milliseconds, so that it falls anywhere
+/// between two heartbeats.
 const CRASH_JITTER_MS: u64 = 100;
 
 pub(super) fn row<C: Contender>(contender: &C, sizes: Sizes, nodes: usize, loss: u32) -> Row {

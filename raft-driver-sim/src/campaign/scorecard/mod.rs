@@ -1,12 +1,15 @@
-//! An election benchmark that can compare Raft libraries, by running each on the same simple simulated network.
+//! An election benchmark that can compare Raft libraries, by running each on the same simple
+//! simulated network.
 //!
-//! Time advances in steps of 1 ms. In each step, the messages that are due are delivered in the order in which they were sent, and then
-//! every live node is ticked. Each message is lost with a given probability, or else delayed by a uniformly random 1 to 5 ms, so messages
-//! can be reordered. The heartbeat interval is 100 ms, and election timeouts are drawn from [300, 600) ms. Disk writes take no time. The
-//! seed determines all losses and delays.
+//! Time advances in steps of 1 ms. In each step, the messages that are due are delivered in the
+//! order in which they were sent, and then every live node is ticked. Each message is lost with a
+//! given probability, or else delayed by a uniformly random 1 to 5 ms, so messages can be
+//! reordered. The heartbeat interval is 100 ms, and election timeouts are drawn from [300, 600) ms.
+//! Disk writes take no time. The seed determines all losses and delays.
 //!
-//! [`Ours`] measures `raft-core`. To measure another library, implement [`Contender`] for it, as `peers/scorecard` does for the `raft`
-//! crate. Every value has a confidence interval, so that a [comparison](compare) does not mistake noise for a difference.
+//! [`Ours`] measures `raft-core`. To measure another library, implement [`Contender`] for it, as
+//! `peers/scorecard` does for the `raft` crate. Every value has a confidence interval, so that a
+//! [comparison](compare) does not mistake noise for a difference.
 
 mod arena;
 mod cell;
@@ -27,7 +30,8 @@ use core::fmt;
 
 use serde::Serialize;
 
-/// The minimum election timeout that all contenders must use, in milliseconds. The maximum is just under twice as long.
+/// The minimum election timeout that all contenders must use, in milliseconds. The maximum is just
+/// under twice as long.
 pub const ELECTION_TIMEOUT: u64 = 300;
 /// The heartbeat interval that all contenders must use, in milliseconds.
 pub const HEARTBEAT_INTERVAL: u64 = 100;
@@ -40,7 +44,8 @@ pub trait Contender {
     /// Its name in the table.
     fn name(&self) -> String;
 
-    /// Creates node `index` of a new cluster of `nodes` voters. If the library can be seeded, it should use `seed`.
+    /// Creates node `index` of a new cluster of `nodes` voters. If the library can be seeded, it
+    /// should use `seed`.
     fn node(&self, nodes: usize, index: usize, seed: u64) -> Self::Node;
 }
 
@@ -80,7 +85,8 @@ pub struct Sizes {
     pub spurious_seconds: u64,
     /// The number of clusters on each bad network.
     pub bad: u64,
-    /// How long each of those clusters runs, in simulated seconds. Availability and leader changes are measured in the second half.
+    /// How long each of those clusters runs, in simulated seconds. Availability and leader changes
+    /// are measured in the second half.
     pub bad_seconds: u64,
 }
 

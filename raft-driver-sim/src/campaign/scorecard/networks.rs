@@ -1,4 +1,5 @@
-//! Partial partitions that are known to disrupt elections. The links stay cut for the rest of the run.
+//! Partial partitions that are known to disrupt elections. The links stay cut for the rest of the
+//! run.
 
 use super::arena::Arena;
 use super::measure::settled;
@@ -7,11 +8,13 @@ use super::{Cell, Contender, Node, Row, Sizes};
 /// A partial partition. Node 0 is the leader when it starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadNetwork {
-    /// Nodes 0, 1 and 2 are fully connected. Node 3 reaches only node 1, and node 4 only node 0 (Howard and Abraham 2020).
+    /// Nodes 0, 1 and 2 are fully connected. Node 3 reaches only node 1, and node 4 only node 0
+    /// (Howard and Abraham 2020).
     Edges,
     /// Node 0 reaches only node 1. Nodes 1, 2 and 3 are fully connected, and node 4 is down.
     Bridge,
-    /// Node 1 reaches nodes 0 and 2, which cannot reach each other (as in Cloudflare's outage of November 2020).
+    /// Node 1 reaches nodes 0 and 2, which cannot reach each other (as in Cloudflare's outage of
+    /// November 2020).
     Chain,
     /// Every other node reaches only node 1.
     Star,

@@ -110,7 +110,8 @@ impl Node for OurNode {
         self.raft.state().role().kind() == RoleKind::Leader
     }
 
-    /// Messages of the `raft` crate include their sender and receiver, so one byte is added for each to keep the comparison fair.
+    /// Messages of the `raft` crate include their sender and receiver, so one byte is added for
+    /// each to keep the comparison fair.
     fn bytes(message: &Message) -> u64 {
         wire::encode(message, &mut [0; wire::MAX_LEN]).len() as u64 + 2
     }

@@ -1,5 +1,5 @@
-//! Derives the time limits for the recovery phase from the timing of the cluster. The limits are tight enough to expose a liveness bug, but
-//! a correct cluster almost never exceeds them.
+//! Derives the time limits for the recovery phase from the timing of the cluster. The limits are
+//! tight enough to expose a liveness bug, but a correct cluster almost never exceeds them.
 
 use core::time::Duration;
 
@@ -12,21 +12,26 @@ use crate::world::{Observer, World};
 const FALSE_ALARM_PROBABILITY: f64 = 1e-9;
 
 impl Swarm {
-    /// The time within which all nodes must follow one leader, once the faults and their after-effects have ended.
+    /// The time within which all nodes must follow one leader, once the faults and their
+    /// after-effects have ended.
     ///
-    /// Let T be the minimum election timeout, D the longest message delay and S the longest sync in the recovery phase. A node that times
-    /// out becomes leader within w = 4 D + 2 S, unless another node campaigns in the meantime. That covers the pre-vote, the candidate's
-    /// own write, and the vote with the voters' writes. Nodes with a shorter log can only refuse it, and so can witnesses in a cluster
-    /// without a log, where they never campaign.
+    /// Let T be the minimum election timeout, D the longest message delay and S the longest sync in
+    /// the recovery phase. A node that times out becomes leader within w = 4 D + 2 S, unless
+    /// another node campaigns in the meantime. That covers the pre-vote, the candidate's own write,
+    /// and the vote with the voters' writes. Nodes with a shorter log can only refuse it, and so
+    /// can witnesses in a cluster without a log, where they never campaign.
     ///
-    /// Another node campaigns in the meantime only if it times out less than w after the first. From some moment on, the timeouts are
-    /// uniform in [0, T). The two smallest of m such values are more than w apart with probability (1 - w/T)^m. So an attempt fails with
-    /// probability p <= 1 - (1 - w/T)^m, and the next attempt starts less than 2T later. The bound allows k attempts, where p^k is at most
-    /// 10^-9. If the nodes have different values of T, the shortest is used for the probability and the longest for the time.
+    /// Another node campaigns in the meantime only if it times out less than w after the first.
+    /// From some moment on, the timeouts are uniform in [0, T). The two smallest of m such values
+    /// are more than w apart with probability (1 - w/T)^m. So an attempt fails with probability
+    /// p <= 1 - (1 - w/T)^m, and the next attempt starts less than 2T later. The bound allows k
+    /// attempts, where p^k is at most 10^-9. If the nodes have different values of T, the shortest
+    /// is used for the probability and the longest for the time.
     ///
-    /// Three delays are added to that. An old leader without a majority may remain for 2T plus half a heartbeat interval. One attempt may
-    /// fail because another node is in a higher term. Finally, followers learn of the new leader after D, or after a heartbeat interval
-    /// plus D if they were candidates.
+    /// Three delays are added to that. An old leader without a majority may remain for 2T plus half
+    /// a heartbeat interval. One attempt may fail because another node is in a higher term.
+    /// Finally, followers learn of the new leader after D, or after a heartbeat interval plus D if
+    /// they were candidates.
     pub fn recovery_bound(&self) -> Duration {
         let quiet = self.recovery_settings();
         let t = quiet.longest_timeout();
@@ -46,11 +51,13 @@ impl Swarm {
 
     /// The time within which all members must apply a new command of the leader.
     ///
-    /// A follower needs one exchange per term to find the last entry that it shares with the leader, and then receives the log in batches.
-    /// A batch is at most one window of entries from one term, or a single membership change. An exchange takes two message delays and a
-    /// sync, which may have to wait for another sync. While a follower catches up, clients may double the length of the log. A follower
-    /// that needs a snapshot learns that from a heartbeat, receives the snapshot within four delays, and is probed again with the next
-    /// heartbeat. A final heartbeat delivers the commit index.
+    /// A follower needs one exchange per term to find the last entry that it shares with the
+    /// leader, and then receives the log in batches. A batch is at most one window of entries from
+    /// one term, or a single membership change. An exchange takes two message delays and a sync,
+    /// which may have to wait for another sync. While a follower catches up, clients may double the
+    /// length of the log. A follower that needs a snapshot learns that from a heartbeat, receives
+    /// the snapshot within four delays, and is probed again with the next heartbeat. A final
+    /// heartbeat delivers the commit index.
     pub(super) fn replication_bound<O: Observer>(
         &self,
         world: &World<O>,
@@ -67,7 +74,8 @@ impl Swarm {
     }
 }
 
-/// The number of attempts for which the probability that all fail is below [`FALSE_ALARM_PROBABILITY`]. `window` is w/T.
+/// The number of attempts for which the probability that all fail is below
+/// [`FALSE_ALARM_PROBABILITY`]. `window` is w/T.
 fn attempts(window: f64, campaigners: usize) -> u32 {
     if campaigners <= 1 {
         return 1;

@@ -14,7 +14,8 @@ use crate::settings::{Conditions, DiskOptions, LogOptions, Settings, Syncing};
 use crate::time::nanos;
 use crate::world::ClockRate;
 
-/// The length of the fault phase, in election timeouts. It is shortened for large clusters, which take longer to simulate.
+/// The length of the fault phase, in election timeouts. It is shortened for large clusters, which
+/// take longer to simulate.
 const FAULT_PHASE_TIMEOUTS: u32 = 120;
 /// The largest cluster size that is generated frequently.
 const USUAL_NODES: u64 = 9;
@@ -92,7 +93,8 @@ const LOG_FAULTS: [Draw; 3] = [
     },
 ];
 
-/// The nodes that receive a request. Usually that is the leader, but sometimes it is every node, which includes deposed leaders.
+/// The nodes that receive a request. Usually that is the leader, but sometimes it is every node,
+/// which includes deposed leaders.
 fn asked(random: &mut Random) -> Nodes {
     if random.chance(Chance::percent(70)) {
         Nodes::Leader
@@ -101,7 +103,8 @@ fn asked(random: &mut Random) -> Nodes {
     }
 }
 
-/// Requests a random membership change. Most are refused, for example because the node to promote is not a learner.
+/// Requests a random membership change. Most are refused, for example because the node to promote
+/// is not a learner.
 fn change_members(random: &mut Random, _: &Settings, node: NodeId) -> Fault {
     let change = [Change::AddLearner, Change::Promote, Change::Remove][random.below(3) as usize];
     Fault::Node(asked(random), NodeFault::Change(change(node)))
@@ -187,7 +190,8 @@ fn between(random: &mut Random, from: Duration, to: Duration) -> Duration {
     Duration::from_nanos(random.between(nanos(from), nanos(to)))
 }
 
-/// Chooses the number of nodes. One cluster in thirty has more than nine, and one in ninety has the maximum.
+/// Chooses the number of nodes. One cluster in thirty has more than nine, and one in ninety has the
+/// maximum.
 fn draw_size(random: &mut Random) -> usize {
     let most = Membership::MAX_MEMBERS as u64;
     let size = match random.below(90) {
@@ -198,8 +202,9 @@ fn draw_size(random: &mut Random) -> usize {
     size as usize
 }
 
-/// Chooses options for each node: an election timeout between T and 2T, a heartbeat interval of up to T/3, and a lease. The lease is
-/// shorter than the election timeouts of a majority, because otherwise a leader could not keep its leadership.
+/// Chooses options for each node: an election timeout between T and 2T, a heartbeat interval of up
+/// to T/3, and a lease. The lease is shorter than the election timeouts of a majority, because
+/// otherwise a leader could not keep its leadership.
 fn draw_node_options(
     random: &mut Random,
     nodes: usize,
@@ -221,7 +226,8 @@ fn draw_node_options(
         let mut timeouts: Vec<Duration> =
             all.iter().map(|options| options.election_timeout).collect();
         timeouts.sort_unstable();
-        // A follower that cannot honour the lease accepts no entries, so with a log the lease must suit every node.
+        // A follower that cannot honour the lease accepts no entries, so with a log the lease must
+        // suit every node.
         let of_majority = timeouts[if log { 0 } else { (nodes - 1) / 2 }];
         for options in &mut all {
             let longest = options.election_timeout.min(of_majority) * 99 / 101;
@@ -254,7 +260,8 @@ fn draw_log(random: &mut Random, nodes: usize, options: &mut Options) -> Option<
         options.window = 2 + random.below(20) as u32;
         options.uncommitted = 1 + random.below(50) as u32;
     }
-    // Plain Raft gets no membership changes, because removed nodes would disrupt the others (section 4.2.3 of the thesis).
+    // Plain Raft gets no membership changes, because removed nodes would disrupt the others
+    // (section 4.2.3 of the thesis).
     let joins = options.protocol == Protocol::Standard && random.chance(HALF);
     let joining = if joins { random.below(nodes as u64) } else { 0 };
     let snapshots = random.chance(HALF);
@@ -295,7 +302,8 @@ fn draw_settings(random: &mut Random, seed: u64, asked: Option<usize>, drawn: us
     let mut conditions = Conditions::delay(slowest / 10..=slowest)
         .with_loss(faulty(random, 30))
         .with_duplication(faulty(random, 20));
-    // Half of the runs have no stragglers. Their recovery phase starts at once, before the effects of the faults can fade.
+    // Half of the runs have no stragglers. Their recovery phase starts at once, before the effects
+    // of the faults can fade.
     if random.chance(Chance::percent(50)) {
         conditions = conditions.with_stragglers(faulty(random, 10), t * STRAGGLER_DELAY_TIMEOUTS);
     }

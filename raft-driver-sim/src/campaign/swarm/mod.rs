@@ -1,15 +1,19 @@
-//! Randomized testing of the Raft core. A seed determines the nodes, the network and a script of faults.
+//! Randomized testing of the Raft core. A seed determines the nodes, the network and a script of
+//! faults.
 //!
-//! Each seed enables only about half of the kinds of faults ("swarm testing"), because a run without partitions, for example, explores
-//! crashes more deeply. This fault phase is followed by a recovery phase without faults, in which the cluster must elect a leader within a
-//! [time limit](Swarm::recovery_bound) and keep it. If the nodes replicate a log, every member must also apply a new command within a
-//! second time limit.
+//! Each seed enables only about half of the kinds of faults ("swarm testing"), because a run
+//! without partitions, for example, explores crashes more deeply. This fault phase is followed by a
+//! recovery phase without faults, in which the cluster must elect a leader within a [time
+//! limit](Swarm::recovery_bound) and keep it. If the nodes replicate a log, every member must also
+//! apply a new command within a second time limit.
 //!
-//! A run is plain data, so it can be saved to a file, replayed, and [shrunk](Swarm::shrink) to a smaller run that still fails.
+//! A run is plain data, so it can be saved to a file, replayed, and [shrunk](Swarm::shrink) to a
+//! smaller run that still fails.
 //!
-//! A cluster has up to 64 nodes, sometimes with a different election timeout on each. Most clusters replicate a log, with reads, snapshots
-//! and membership changes. The faults include crashes between any two actions, lost unsynced writes, pauses, clock drift, slow disks,
-//! partitions, lost or late messages, prepared transfers and false hints. Invariants are checked after every step.
+//! A cluster has up to 64 nodes, sometimes with a different election timeout on each. Most clusters
+//! replicate a log, with reads, snapshots and membership changes. The faults include crashes
+//! between any two actions, lost unsynced writes, pauses, clock drift, slow disks, partitions, lost
+//! or late messages, prepared transfers and false hints. Invariants are checked after every step.
 
 mod bound;
 mod draw;
@@ -57,8 +61,9 @@ pub struct Swarm {
 /// Statistics of a run that passed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Passed {
-    /// How much of its time limit the recovery used, as a fraction. This is the larger of two values: one for all members to follow one
-    /// leader, and one for all members to apply a new command.
+    /// How much of its time limit the recovery used, as a fraction. This is the larger of two
+    /// values: one for all members to follow one leader, and one for all members to apply a new
+    /// command.
     pub recovery: f64,
     /// The simulated duration of the whole run.
     pub simulated: Duration,
@@ -95,7 +100,8 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Whether both failures are of the same kind and, if they are violations, concern the same invariant.
+    /// Whether both failures are of the same kind and, if they are violations, concern the same
+    /// invariant.
     pub fn is_like(&self, other: &Failure) -> bool {
         match (self, other) {
             (Failure::Violation(a), Failure::Violation(b)) => a.invariant == b.invariant,
@@ -228,8 +234,9 @@ impl Swarm {
         })
     }
 
-    /// The leader that all members follow, provided that it holds a lease if it takes one. A witness leads only
-    /// until a regular voter has caught up, so it is accepted only if all regular voters have been removed.
+    /// The leader that all members follow, provided that it holds a lease if it takes one. A
+    /// witness leads only until a regular voter has caught up, so it is accepted only if all
+    /// regular voters have been removed.
     fn settled_leader<O: Observer>(&self, world: &World<O>) -> Option<NodeId> {
         let leader = world.agreed_leader()?;
         let state = world.state(leader)?;
@@ -243,8 +250,8 @@ impl Swarm {
         is_settled.then_some(leader)
     }
 
-    /// Proposes a command until the leader accepts it, and waits until every member has applied it. Returns the time taken, as a fraction
-    /// of its limit.
+    /// Proposes a command until the leader accepts it, and waits until every member has applied it.
+    /// Returns the time taken, as a fraction of its limit.
     fn replicate<O: Observer>(&self, world: &mut World<O>, leader: NodeId) -> Result<f64, Failure> {
         let begin = world.now();
         let within = self.replication_bound(world, leader);
@@ -274,9 +281,10 @@ impl Swarm {
         Ok(share(world.now() - begin, within))
     }
 
-    /// How long the faults can still have effects after they end: until all earlier messages have arrived, slow syncs have completed and
-    /// the leader's next round is acknowledged. Before that, a follower may appear to follow the leader although it has heard nothing for
-    /// almost 2T and is about to campaign.
+    /// How long the faults can still have effects after they end: until all earlier messages have
+    /// arrived, slow syncs have completed and the leader's next round is acknowledged. Before that,
+    /// a follower may appear to follow the leader although it has heard nothing for almost 2T and
+    /// is about to campaign.
     fn aftermath(&self) -> Duration {
         let quiet = self.recovery_settings();
         let syncs = self.steps.iter().filter_map(|step| match &step.fault {
@@ -309,7 +317,8 @@ impl Swarm {
         delay(&self.settings.requests).max(delay(&self.settings.responses))
     }
 
-    /// The settings for the recovery phase: no message is lost, and no message or sync takes longer than T/100.
+    /// The settings for the recovery phase: no message is lost, and no message or sync takes longer
+    /// than T/100.
     fn recovery_settings(&self) -> Settings {
         let mut settings = self.settings.clone();
         let t = settings.options.election_timeout;

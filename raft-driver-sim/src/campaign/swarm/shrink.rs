@@ -1,4 +1,5 @@
-//! Shrinks a failing run to fewer faults, fewer nodes and less time, so that a person can follow it.
+//! Shrinks a failing run to fewer faults, fewer nodes and less time, so that a person can follow
+//! it.
 
 use core::time::Duration;
 
@@ -10,7 +11,8 @@ use crate::time::Time;
 
 /// The maximum number of runs that shrinking may try.
 const MAX_RUNS: u32 = 4_000;
-/// How many seeds to try after changing the settings. Such a change shifts all random numbers, so the original seed may stop failing.
+/// How many seeds to try after changing the settings. Such a change shifts all random numbers, so
+/// the original seed may stop failing.
 const SEEDS_TO_TRY: u64 = 16;
 
 /// The result of [`Swarm::shrink`].
@@ -25,10 +27,12 @@ pub struct Shrunk {
 }
 
 impl Swarm {
-    /// Searches for a smaller run with a [similar](Failure::is_like) failure. `failure` must be the failure of this run.
+    /// Searches for a smaller run with a [similar](Failure::is_like) failure. `failure` must be the
+    /// failure of this run.
     ///
-    /// It first removes everything after the failure. It then removes ever smaller groups of steps, removes nodes, turns off network and
-    /// disk faults, and shortens the gaps between steps. This repeats until nothing more can be removed.
+    /// It first removes everything after the failure. It then removes ever smaller groups of steps,
+    /// removes nodes, turns off network and disk faults, and shortens the gaps between steps. This
+    /// repeats until nothing more can be removed.
     pub fn shrink(&self, failure: &Failure) -> Shrunk {
         let mut search = Search {
             best: self.clone(),
@@ -148,7 +152,8 @@ impl Search {
         false
     }
 
-    /// Removes special options, and the faults of the network and of the disks, one after the other.
+    /// Removes special options, and the faults of the network and of the disks, one after the
+    /// other.
     fn simpler_world(&mut self) {
         let simpler: [fn(&mut Settings); 9] = [
             |settings| settings.log = None,
@@ -195,7 +200,8 @@ impl Search {
     }
 }
 
-/// The same run with the gap before step `index`, or before the end, reduced to `share` quarters of its length.
+/// The same run with the gap before step `index`, or before the end, reduced to `share` quarters of
+/// its length.
 fn sooner(swarm: &Swarm, index: usize, share: u32) -> Swarm {
     let mut swarm = swarm.clone();
     let before = index

@@ -1,4 +1,5 @@
-//! Tests of generating and shrinking runs. Failures are provoked with disks that acknowledge syncs too early.
+//! Tests of generating and shrinking runs. Failures are provoked with disks that acknowledge syncs
+//! too early.
 
 use core::time::Duration;
 use std::collections::BTreeSet;

@@ -68,7 +68,8 @@ impl Dir for SimDir {
         let volume = &mut *self.volume();
         volume.syncs += 1;
         volume.begin_call()?;
-        // Syncing a move between folders also makes the earlier changes to both of its names durable.
+        // Syncing a move between folders also makes the earlier changes to both of its names
+        // durable.
         let mut due: Vec<Renaming> = Vec::new();
         for index in (0..volume.unsynced.len()).rev() {
             let is_due = |name: &String| {

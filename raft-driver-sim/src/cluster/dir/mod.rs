@@ -1,5 +1,5 @@
-//! An in-memory data directory that distinguishes the page cache from stable storage, so that a power cut loses exactly what was not
-//! synced.
+//! An in-memory data directory that distinguishes the page cache from stable storage, so that a
+//! power cut loses exactly what was not synced.
 
 mod calls;
 
@@ -11,14 +11,16 @@ use super::content::Content;
 use super::database::{ExportError, Stored};
 use crate::random::Random;
 
-/// The texts of the errors that faults cause. The error of a member that exits must contain its cause.
+/// The texts of the errors that faults cause. The error of a member that exits must contain its
+/// cause.
 pub(super) const INJECTED: &str = "the simulated disk fails";
 pub(super) const FILLED: &str = "another process has filled the simulated disk";
 
 /// The simulated disk of a member. Clones refer to the same disk.
 ///
-/// It is a [`Dir`](raft_replica::files::Dir) in memory, so it also serves the tests of your own driver. Keep a clone, drop the member, call
-/// [`cut_power`](Self::cut_power), and open the member again.
+/// It is a [`Dir`](raft_replica::files::Dir) in memory, so it also serves the tests of your own
+/// driver. Keep a clone, drop the member, call [`cut_power`](Self::cut_power), and open the member
+/// again.
 ///
 /// ```
 /// use raft_driver_sim::{Random, Stream, cluster::SimDir};
@@ -36,17 +38,20 @@ type Names = BTreeMap<String, u64>;
 struct Volume {
     contents: BTreeMap<u64, Content>,
     created: u64,
-    /// How often the files have been copied. With its number, this gives the birth time of a file. `None` if there are no birth times.
+    /// How often the files have been copied. With its number, this gives the birth time of a file.
+    /// `None` if there are no birth times.
     copies: Option<u64>,
     names: Names,
     stable_names: Names,
     unsynced: Vec<Renaming>,
     capacity: u64,
-    /// While another process is filling the disk, the free space that it leaves. It also takes any space that is freed.
+    /// While another process is filling the disk, the free space that it leaves. It also takes any
+    /// space that is freed.
     spare: Option<u64>,
     /// Whether the capacity is a quota, which the reported free space does not show.
     is_capacity_hidden: bool,
-    /// Limits on the bytes and on the number of files, which the reported free space does not show either.
+    /// Limits on the bytes and on the number of files, which the reported free space does not show
+    /// either.
     quota: u64,
     inodes: u64,
     /// How many calls have modified or synced something.
@@ -236,7 +241,8 @@ impl SimDir {
         })))
     }
 
-    /// Copies what a power cut would leave of this disk to a new one of the same size. The copy inherits flipped bits, but no other faults.
+    /// Copies what a power cut would leave of this disk to a new one of the same size. The copy
+    /// inherits flipped bits, but no other faults.
     pub(crate) fn copy(&self) -> SimDir {
         let mut volume = self.volume().clone();
         for (number, content) in &mut volume.contents {
@@ -313,8 +319,8 @@ impl SimDir {
         self.volume().free()
     }
 
-    /// The total size of all files, including removed ones that are still open. Files in `aside/` take space, but are not counted
-    /// here, because no compaction frees them.
+    /// The total size of all files, including removed ones that are still open. Files in `aside/`
+    /// take space, but are not counted here, because no compaction frees them.
     pub fn used(&self) -> u64 {
         let aside: u64 = self.files("aside/").iter().map(|(_, length)| length).sum();
         self.volume().used().saturating_sub(aside)
@@ -343,12 +349,14 @@ impl SimDir {
         volume.capacity = volume.capacity.min(volume.used().saturating_add(left));
     }
 
-    /// Simulates another process that takes all but `spare` bytes of the free space, and any space that is freed later.
+    /// Simulates another process that takes all but `spare` bytes of the free space, and any space
+    /// that is freed later.
     pub fn fill(&self, spare: u64) {
         self.volume().spare = Some(spare);
     }
 
-    /// Turns the [capacity](Self::set_capacity) into a quota: writes beyond it fail, although the disk reports free space.
+    /// Turns the [capacity](Self::set_capacity) into a quota: writes beyond it fail, although the
+    /// disk reports free space.
     pub fn hide_capacity(&self) {
         self.volume().is_capacity_hidden = true;
     }
@@ -359,7 +367,8 @@ impl SimDir {
         volume.quota = volume.quota.min(volume.used().saturating_add(left));
     }
 
-    /// Simulates another process that has taken all but `left` inodes. The disk still reports its free space.
+    /// Simulates another process that has taken all but `left` inodes. The disk still reports its
+    /// free space.
     pub fn use_up_inodes(&self, left: u64) {
         let mut volume = self.volume();
         let live = volume.live().count() as u64;
@@ -372,8 +381,8 @@ impl SimDir {
         volume.failing_call = Some(volume.calls + calls);
     }
 
-    /// Cancels [`fill`](Self::fill), [`use_up_quota`](Self::use_up_quota), [`use_up_inodes`](Self::use_up_inodes) and
-    /// [`fail_after`](Self::fail_after).
+    /// Cancels [`fill`](Self::fill), [`use_up_quota`](Self::use_up_quota),
+    /// [`use_up_inodes`](Self::use_up_inodes) and [`fail_after`](Self::fail_after).
     pub fn end_faults(&self) {
         let mut volume = self.volume();
         volume.spare = None;
@@ -384,8 +393,9 @@ impl SimDir {
         volume.fails_snapshots = false;
     }
 
-    /// Flips a bit in a file whose name begins with `prefix`, and returns the name. The last write to a log segment is never chosen,
-    /// because corruption there is indistinguishable from a torn write.
+    /// Flips a bit in a file whose name begins with `prefix`, and returns the name. The last write
+    /// to a log segment is never chosen, because corruption there is indistinguishable from a torn
+    /// write.
     pub fn flip_bit(&self, prefix: &str) -> Option<String> {
         let files = self.files(prefix);
         let volume = &mut *self.volume();
@@ -401,7 +411,8 @@ impl SimDir {
         self.volume().contents.values().any(Content::is_damaged)
     }
 
-    /// Restores the flipped bits. A corrupt snapshot that was set aside is moved back, unless another one has taken its name.
+    /// Restores the flipped bits. A corrupt snapshot that was set aside is moved back, unless
+    /// another one has taken its name.
     pub fn undo_damage(&self) {
         self.volume().restore_snapshots();
         self.volume()
@@ -410,7 +421,8 @@ impl SimDir {
             .for_each(Content::undo_damage);
     }
 
-    /// Loses the unsynced changes to contents and names: all of them if `loses_all` is set, and otherwise a random part.
+    /// Loses the unsynced changes to contents and names: all of them if `loses_all` is set, and
+    /// otherwise a random part.
     pub fn cut_power(&self, loses_all: bool) {
         let volume = &mut *self.volume();
         // A file system makes a removal durable before it reuses the blocks for another file.
@@ -446,7 +458,8 @@ impl SimDir {
         volume.sweep();
     }
 
-    /// Simulates the death of the process after this many further calls. Returns the number of calls so far.
+    /// Simulates the death of the process after this many further calls. Returns the number of
+    /// calls so far.
     pub(crate) fn die_after(&self, calls: Option<u64>) -> u64 {
         let mut volume = self.volume();
         volume.fatal_call = calls.map(|calls| volume.calls + calls);

@@ -33,8 +33,8 @@ impl FromIterator<NodeId> for Nodes {
     }
 }
 
-/// Two faults at one point are injected in the order of these variants. Packet and job faults come last, because an earlier fault
-/// determines which packets and jobs exist.
+/// Two faults at one point are injected in the order of these variants. Packet and job faults come
+/// last, because an earlier fault determines which packets and jobs exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fault {
     /// These machines lose all unsynced writes, and restart.
@@ -45,10 +45,12 @@ pub(super) enum Fault {
     Partition(Nodes),
     /// These machines are cut off from the rest for about the duration of an election.
     ShortPartition(Nodes),
-    /// These machines have used up their quota or their inodes, until the scenario cannot continue that way.
+    /// These machines have used up their quota or their inodes, until the scenario cannot continue
+    /// that way.
     Quota(Nodes),
     NoInodes(Nodes),
-    /// The power fails in the next job of a lane, after this many file operations. A part of the unsynced writes survives.
+    /// The power fails in the next job of a lane, after this many file operations. A part of the
+    /// unsynced writes survives.
     TornJob(NodeId, Lane, u64),
     /// After this many file operations, one fails.
     FailedJob(NodeId, u64),

@@ -1,8 +1,10 @@
 //! A systematic search over complete members: every fault at every point of a small scenario.
 //!
-//! A member has too many states to hash, so the search replays instead. It runs a scenario once without faults, and notes each *point*
-//! at which the state of a member changes. Then it runs the scenario again for every fault at every point. For a second fault it does
-//! the same with each of those runs. `raft-core/docs/internals/explorer.md` lists the scenarios, the faults and the checks.
+//! A member has too many states to hash, so the search replays instead. It runs a scenario once
+//! without faults, and notes each *point* at which the state of a member changes. Then it runs the
+//! scenario again for every fault at every point. For a second fault it does the same with each of
+//! those runs. `raft-core/docs/internals/explorer.md` lists the scenarios, the faults and the
+//! checks.
 //!
 //! ```
 //! use raft_driver_sim::cluster::search::Search;
@@ -37,10 +39,12 @@ use run::{Commands, Run};
 use scenario::Scenario;
 use scenarios::SCENARIOS;
 
-/// Runs a state machine through every scenario of the [search](crate::cluster::search), with every single fault at every point.
+/// Runs a state machine through every scenario of the [search](crate::cluster::search), with every
+/// single fault at every point.
 ///
-/// It checks the same invariants as [`check`](crate::check), and that reads are linearizable. That takes tens of thousands of short runs,
-/// so build it with optimizations, or select a subset with [`Search`]. It is a shorthand for [`Check::run_every_fault`].
+/// It checks the same invariants as [`check`](crate::check), and that reads are linearizable. That
+/// takes tens of thousands of short runs, so build it with optimizations, or select a subset with
+/// [`Search`]. It is a shorthand for [`Check::run_every_fault`].
 ///
 /// ```no_run
 /// use raft_replica::{At, StateMachine};
@@ -64,7 +68,8 @@ use scenarios::SCENARIOS;
 ///
 /// # Errors
 ///
-/// The first run that violates an invariant. The message names the scenario and the plan for [`Search::replay`].
+/// The first run that violates an invariant. The message names the scenario and the plan for
+/// [`Search::replay`].
 pub fn check_every_fault<S: Storage + Clone>(
     initial: S,
     command: impl Fn(&mut Random) -> S::Command,
@@ -147,13 +152,15 @@ impl Search {
         self.scenario.name
     }
 
-    /// Tries all combinations of up to this many faults. Each further fault multiplies the runs by several hundred.
+    /// Tries all combinations of up to this many faults. Each further fault multiplies the runs by
+    /// several hundred.
     #[must_use]
     pub fn faults(self, faults: usize) -> Search {
         Search { faults, ..self }
     }
 
-    /// Injects faults only at every `stride`-th point, beginning with the first. That is a sample, for a quick test.
+    /// Injects faults only at every `stride`-th point, beginning with the first. That is a sample,
+    /// for a quick test.
     #[must_use]
     pub fn stride(self, stride: usize) -> Search {
         Search { stride, ..self }
@@ -192,7 +199,8 @@ impl Search {
         Ok(Search { plan, ..self }.faults(0))
     }
 
-    /// Searches with a [`Ledger`](super::Ledger) as the state machine. The `database-` scenarios keep it in a simulated database.
+    /// Searches with a [`Ledger`](super::Ledger) as the state machine. The `database-` scenarios
+    /// keep it in a simulated database.
     ///
     /// # Errors
     ///
@@ -211,7 +219,8 @@ impl Search {
         })
     }
 
-    /// Searches with your own state machine. `command` makes a random command, as for [`check`](crate::check).
+    /// Searches with your own state machine. `command` makes a random command, as for
+    /// [`check`](crate::check).
     ///
     /// # Errors
     ///
@@ -243,7 +252,8 @@ impl Search {
         })
     }
 
-    /// Searches breadth first, so that a failure has as few faults as possible. A level holds only the plans that the next one extends.
+    /// Searches breadth first, so that a failure has as few faults as possible. A level holds only
+    /// the plans that the next one extends.
     fn search<S: Storage>(&self, subject: &Subject<'_, S>) -> Result<Coverage, CheckFailure> {
         let play = |plan: &[Injection]| {
             let mut run = self.start(subject, plan, None);

@@ -1,7 +1,8 @@
 //! Faults that last for a while, and the rules for ending them.
 //!
-//! A scenario's own outage and an injected one may together affect a majority. So every outage ends when the scenario has been stuck for a
-//! while, and only a scenario that is stuck without any outage is a failure.
+//! A scenario's own outage and an injected one may together affect a majority. So every outage ends
+//! when the scenario has been stuck for a while, and only a scenario that is stuck without any
+//! outage is a failure.
 
 use raft_core::NodeId;
 use raft_replica::member::Lane;

@@ -1,7 +1,7 @@
 //! One run: a scenario from its first step, with the faults of a plan.
 //!
-//! Runs are deterministic. So a run also reports the faults that are possible at each of its points, and a run with one of them added
-//! is the same up to that point.
+//! Runs are deterministic. So a run also reports the faults that are possible at each of its
+//! points, and a run with one of them added is the same up to that point.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -26,13 +26,15 @@ use crate::time::Time;
 pub(super) const TICK: Duration = T.checked_div(2).unwrap();
 /// A short partition ends while the rest elects a leader, or just after that.
 const SHORT_PARTITION: Duration = T.saturating_mul(2);
-/// A delayed job or packet outlasts an election, and the time after which a member gives up on its disk.
+/// A delayed job or packet outlasts an election, and the time after which a member gives up on its
+/// disk.
 const INJECTED_DELAY: Duration = T.saturating_mul(3);
-/// How long a step may take without any outage. Self-healing waits for 10 T, and twice as long when it is repeated.
+/// How long a step may take without any outage. Self-healing waits for 10 T, and twice as long when
+/// it is repeated.
 const STEP_TIMEOUT: Duration = T.saturating_mul(100);
 
-/// Makes the command with this number. It should have about this size, if the state machine has such commands. It gets the state of
-/// the node that will propose it, unless that is down.
+/// Makes the command with this number. It should have about this size, if the state machine has
+/// such commands. It gets the state of the node that will propose it, unless that is down.
 pub(super) type Commands<'a, S> =
     &'a dyn Fn(u64, usize, Option<&S>) -> <S as raft_replica::StateMachine>::Command;
 
@@ -49,7 +51,8 @@ pub(super) struct Run<'a, S: Storage> {
     pub(super) wiped: BTreeSet<NodeId>,
     /// An extra node that is off, and may still be a voter.
     pub(super) leaving: Option<NodeId>,
-    /// A copy of a data directory, and its disk id once it was restored. That disk must be replaced, so it does not count as a voter.
+    /// A copy of a data directory, and its disk id once it was restored. That disk must be
+    /// replaced, so it does not count as a voter.
     pub(super) copy: Option<SimDir>,
     pub(super) old_disk: Option<u64>,
     /// The steps and faults so far, if the run is recorded.
@@ -243,7 +246,8 @@ impl<'a, S: Storage> Run<'a, S> {
         })
     }
 
-    /// Healing needs a majority of the voters, so only a minority may have lost its disks at a time.
+    /// Healing needs a majority of the voters, so only a minority may have lost its disks at a
+    /// time.
     pub(super) fn may_wipe(&self, node: NodeId) -> bool {
         let missing = self.wiped.iter().chain(&self.leaving);
         let others = missing.filter(|id| **id != node).count();
@@ -300,7 +304,8 @@ impl<'a, S: Storage> Run<'a, S> {
             .extend(faults.iter().map(|fault| (point, *fault)));
     }
 
-    /// Lists the faults that could hit a packet or a job after the latest point. They are known only once the next point is reached.
+    /// Lists the faults that could hit a packet or a job after the latest point. They are known
+    /// only once the next point is reached.
     fn close_point(&mut self) {
         let mut faults = BTreeSet::new();
         for flow in self.cluster.wires.traffic.used.take().into_iter().flatten() {

@@ -1,6 +1,8 @@
-//! The scenarios of the search. Each is a short script, because the number of runs grows with its length.
+//! The scenarios of the search. Each is a short script, because the number of runs grows with its
+//! length.
 //!
-//! To add one, put it into [`SCENARIOS`] and into the table of `raft-core/docs/internals/explorer.md`. A new action is a [`Step`].
+//! To add one, put it into [`SCENARIOS`] and into the table of
+//! `raft-core/docs/internals/explorer.md`. A new action is a [`Step`].
 
 use raft_core::NodeId;
 use raft_replica::member::Lane;
@@ -71,7 +73,8 @@ const PROGRAM: &[Step] = &[Lead(A), Write(A, SMALL), RunPrograms, Wait(1)];
 
 const DAMAGE_A: Step = Begin(BadExports(A, UnnoticedDamage));
 
-/// Ordered commands in separate requests, from the leader and from a follower. The second half meets a change of the leader.
+/// Ordered commands in separate requests, from the leader and from a follower. The second half
+/// meets a change of the leader.
 const PIPELINE: &[Step] = &[
     Submit(B, SMALL),
     Submit(A, SMALL),
@@ -125,7 +128,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ],
         ..RUNNING
     },
-    // `C` holds the version back, also while it heals from a snapshot with results that it cannot decode.
+    // `C` holds the version back, also while it heals from a snapshot with results that it cannot
+    // decode.
     Scenario {
         name: "rollback",
         log_limit: SHORT_LOG,
@@ -148,7 +152,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         after: &[Install(C, New), Write(C, SMALL)],
         ..RUNNING
     },
-    // The timeouts shrink the window of `B`, so that newer commands overtake older ones, also during a change of the leader.
+    // The timeouts shrink the window of `B`, so that newer commands overtake older ones, also
+    // during a change of the leader.
     Scenario {
         name: "overload",
         steps: &[
@@ -163,7 +168,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ],
         ..RUNNING
     },
-    // `B` refuses the state of its own last stop, and `C`, which has never stored the field, refuses the leader's snapshot.
+    // `B` refuses the state of its own last stop, and `C`, which has never stored the field,
+    // refuses the leader's snapshot.
     Scenario {
         name: "lost-field",
         log_limit: SHORT_LOG,
@@ -263,7 +269,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         after: &[Write(D, SMALL)],
         ..RUNNING
     },
-    // Both peers have stored a later counter of the disk, so no single fault hides the old copy. Only the leader has the last write.
+    // Both peers have stored a later counter of the disk, so no single fault hides the old copy.
+    // Only the leader has the last write.
     Scenario {
         name: "old-copy",
         before: &[
@@ -279,7 +286,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         steps: &[End(Down(B)), Write(A, SMALL), Settle],
         ..RUNNING
     },
-    // Only `A` has the last write, and only `A` can tell that the copy is old. It stays away for longer than a restarted voter waits.
+    // Only `A` has the last write, and only `A` can tell that the copy is old. It stays away for
+    // longer than a restarted voter waits.
     Scenario {
         name: "old-files",
         before: &[
@@ -319,8 +327,9 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ],
         ..RUNNING
     },
-    // A former leader has uncommitted entries, and no space for the new leader's snapshot beside its own files. It must keep
-    // them, because the snapshot ends within its log. It catches up when the epilogue enlarges its disk.
+    // A former leader has uncommitted entries, and no space for the new leader's snapshot beside
+    // its own files. It must keep them, because the snapshot ends within its log. It catches up
+    // when the epilogue enlarges its disk.
     Scenario {
         name: "small-disk",
         before: &[
@@ -408,7 +417,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ],
         ..RUNNING
     },
-    // The leader's disk fills up while its program stops. The first writes fit, and the last one does not.
+    // The leader's disk fills up while its program stops. The first writes fit, and the last one
+    // does not.
     Scenario {
         name: "last-save",
         before: PROGRAM,
@@ -525,7 +535,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         steps: &[End(Down(C)), Write(A, LARGE), Settle],
         ..ON_DATABASES
     },
-    // Only the node without a database has the last write, so nobody can lead until it has an export from a follower.
+    // Only the node without a database has the last write, so nobody can lead until it has an
+    // export from a follower.
     Scenario {
         name: "database-lost",
         before: &[
@@ -539,7 +550,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         steps: &[DeleteDatabase(B), End(Down(C)), Wait(8), Write(C, SMALL)],
         ..ON_DATABASES
     },
-    // The same, but the only other database is behind the checkpoint, and its node does not know that those entries are committed.
+    // The same, but the only other database is behind the checkpoint, and its node does not know
+    // that those entries are committed.
     Scenario {
         name: "database-behind",
         before: &[

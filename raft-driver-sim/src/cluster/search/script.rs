@@ -1,7 +1,8 @@
 //! Carries out the steps of a scenario.
 //!
-//! A fault may occur at any moment, so no step assumes which node is the leader or is running. Each step inspects the cluster again after
-//! every change, and retries its request as a client or an operator would.
+//! A fault may occur at any moment, so no step assumes which node is the leader or is running. Each
+//! step inspects the cluster again after every change, and retries its request as a client or an
+//! operator would.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -154,7 +155,8 @@ impl<S: Storage> Run<'_, S> {
                 let ends = |until, other| until == Until::Step && other == outage;
                 self.outages.end_if(&mut self.cluster, ends);
                 self.restart_members();
-                // Read now, while a leader that was paused has not yet noticed that its lease has expired.
+                // Read now, while a leader that was paused has not yet noticed that its lease has
+                // expired.
                 self.clients.read_everywhere(&mut self.cluster);
             }
             Step::Repair => self.repair(),
@@ -275,7 +277,8 @@ impl<S: Storage> Run<'_, S> {
         self.pass(APPEND_TIME)
     }
 
-    /// A caller has only a few requests in flight, so one command has all the bytes, and the other entries open sessions.
+    /// A caller has only a few requests in flight, so one command has all the bytes, and the other
+    /// entries open sessions.
     fn burst(&mut self, node: NodeId, count: usize) -> Result<(), Failure> {
         self.send(node, count * BURST_BYTES)?;
         self.clients.abandon(&mut self.cluster, node);
@@ -464,7 +467,8 @@ impl<S: Storage> Run<'_, S> {
         Some(format!("node {node} is not ready"))
     }
 
-    /// The longest log holds every committed entry, because at most a minority of the disks was wiped.
+    /// The longest log holds every committed entry, because at most a minority of the disks was
+    /// wiped.
     fn recover(&mut self, step: Step) -> Result<(), Failure> {
         self.cut_all_power();
         let ids = self.members.clone();

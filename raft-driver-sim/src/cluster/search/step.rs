@@ -9,17 +9,20 @@ use crate::cluster::versions::Binary;
 /// An action of a client or an operator. The next step begins when this one is done.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
-    /// Sends a command of about this size to a node, and waits for the response. If there is none, the leader gets another command.
+    /// Sends a command of about this size to a node, and waits for the response. If there is none,
+    /// the leader gets another command.
     Write(NodeId, usize),
     /// Sends a command of about this size, and waits only until the node has accepted it.
     Submit(NodeId, usize),
     /// Sends this many small commands, one after the other, without waiting for their results.
     Rush(NodeId, usize),
-    /// Abandons the commands that wait on a node. In a scenario with this step, most commands yield to newer ones.
+    /// Abandons the commands that wait on a node. In a scenario with this step, most commands yield
+    /// to newer ones.
     TimeOut(NodeId),
     /// Makes a leader append this many entries, for which nobody waits.
     Burst(NodeId, usize),
-    /// Writes commands of this size until the leader has deleted an entry that was committed during this step.
+    /// Writes commands of this size until the leader has deleted an entry that was committed during
+    /// this step.
     Compact(usize),
     /// Asks a node to compact its log, until it has done so.
     CompactNow(NodeId),
@@ -35,7 +38,8 @@ pub(super) enum Step {
     Remove(NodeId),
     /// Starts a spare node, and waits until it has become a voter by itself.
     ScaleUp(NodeId),
-    /// Turns it off as soon as the cluster can survive that, and waits until the leader has removed it.
+    /// Turns it off as soon as the cluster can survive that, and waits until the leader has removed
+    /// it.
     ScaleDown(NodeId),
     /// Shuts a node down gracefully. It stays [`Down`](Outage::Down).
     Stop(NodeId),
@@ -57,11 +61,13 @@ pub(super) enum Step {
     CopyFiles(NodeId),
     /// Restarts a node without its database, as soon as the cluster can survive that.
     DeleteDatabase(NodeId),
-    /// The same without its data directory. It keeps its database, or gets one with data that the cluster has never had.
+    /// The same without its data directory. It keeps its database, or gets one with data that the
+    /// cluster has never had.
     WipeDirectory(NodeId, Origin),
     /// Limits the disk of a node to this many bytes, until the scenario ends.
     Shrink(NodeId, u64),
-    /// Cuts the power of all nodes, recovers the one with the longest log, and gives the others empty disks.
+    /// Cuts the power of all nodes, recovers the one with the longest log, and gives the others
+    /// empty disks.
     Recover,
     /// The same, but the other hosts keep running out of reach, and their nodes get new hosts.
     RecoverBesideSite,
@@ -69,9 +75,11 @@ pub(super) enum Step {
     SiteReturns,
     /// Starts a copy of a node's host on the machine `D`, at an address that nobody has configured.
     CloneHost(NodeId),
-    /// Recovers a copy of a node's disk on the machine `D`, and adds the next machine to that cluster.
+    /// Recovers a copy of a node's disk on the machine `D`, and adds the next machine to that
+    /// cluster.
     Rehearse(NodeId),
-    /// Restarts a node on the survivor's directory of a declared rehearsal, which was made from its own.
+    /// Restarts a node on the survivor's directory of a declared rehearsal, which was made from its
+    /// own.
     AttachRehearsal(NodeId),
     /// Gives it its own directory back.
     ReturnDirectory(NodeId),
@@ -81,7 +89,8 @@ pub(super) enum Step {
     End(Outage),
     /// Waits for this many election timeouts.
     Wait(u32),
-    /// Waits until all members have their roles and have applied the whole log, and all commands and reads have their responses.
+    /// Waits until all members have their roles and have applied the whole log, and all commands
+    /// and reads have their responses.
     Settle,
     /// Ends all faults and outages.
     Repair,

@@ -1,7 +1,8 @@
-//! Stops the time at a moment at which a fault does the most harm, so that the next step can inject one.
+//! Stops the time at a moment at which a fault does the most harm, so that the next step can inject
+//! one.
 //!
-//! Many rules matter only for a round trip, such as between an election and its first commit. A fault at a random time almost never hits
-//! such a window, and two in a row never do.
+//! Many rules matter only for a round trip, such as between an election and its first commit. A
+//! fault at a random time almost never hits such a window, and two in a row never do.
 //!
 //! | window | in a step | under `faults` in a campaign's JSON report |
 //! |---|---|---|
@@ -14,14 +15,15 @@
 //! | between a commit and its application | `unapplied-entry` | `Unapplied` |
 //! | during a leadership transfer | `transfer` | `Transferring` |
 //!
-//! In a file for `--replay`, these steps kill a leader, and then its successor before its first commit:
+//! In a file for `--replay`, these steps kill a leader, and then its successor before its first
+//! commit:
 //!
 //! ```toml
 //! steps = ["expect responses", "leader kill", "wait-for new-leader plus-turns 0 at-most 10s", "leader kill", "expect responses"]
 //! ```
 //!
-//! A window that is already open does not count, and the next step also runs after a timeout. With `--html`, the output says which node has
-//! entered the window.
+//! A window that is already open does not count, and the next step also runs after a timeout. With
+//! `--html`, the output says which node has entered the window.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +37,8 @@ use crate::cluster::Failure;
 /// A short state of a member. The names are keys in the JSON report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Window {
-    /// It has just reached a marker. One that this run has reached N times counts with a chance of 1 in N.
+    /// It has just reached a marker. One that this run has reached N times counts with a chance of
+    /// 1 in N.
     RareMarker,
     /// It has a vote from another member, which has not heard of its victory.
     VoteCast,
@@ -83,7 +86,8 @@ fn bits(set: u128) -> impl Iterator<Item = u32> {
 }
 
 impl Run<'_> {
-    /// Lets at most this time pass, until a member enters the window and the members have had this many more turns.
+    /// Lets at most this time pass, until a member enters the window and the members have had this
+    /// many more turns.
     pub(super) fn wait_for(
         &mut self,
         window: Window,

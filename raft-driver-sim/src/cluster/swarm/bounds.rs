@@ -16,7 +16,8 @@ impl Plan {
         2 * self.limits().log_after(snapshot) + self.queues()
     }
 
-    /// The most that a leader keeps on disk for a follower: two and a half intervals between snapshots, and their headers.
+    /// The most that a leader keeps on disk for a follower: two and a half intervals between
+    /// snapshots, and their headers.
     pub(super) fn retained_log(&self, snapshot: u64) -> u64 {
         self.limits().log_after(snapshot) * 5 / 2 * 4 / 3
     }

@@ -1,7 +1,8 @@
 //! The commands and reads of clients on all members, and the check of their history.
 //!
-//! A ledger numbers its commands. So a history is linearizable if each command has exactly one number, and each operation sees all commands
-//! that had been applied anywhere when it began. The same numbers show whether the commands of one process kept their order.
+//! A ledger numbers its commands. So a history is linearizable if each command has exactly one
+//! number, and each operation sees all commands that had been applied anywhere when it began. The
+//! same numbers show whether the commands of one process kept their order.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -174,7 +175,8 @@ impl Clients {
     pub(super) fn accept_loss(&mut self) {
         self.lead.forget();
         self.forgotten += std::mem::take(&mut self.count);
-        // A command in the survivor's log may have begun after others that are lost now, or have run at another place in the lost log.
+        // A command in the survivor's log may have begun after others that are lost now, or have
+        // run at another place in the lost log.
         for command in &mut self.commands {
             command.began_after = 0;
             command.ran_as = None;
@@ -259,7 +261,8 @@ impl Clients {
         Ok(())
     }
 
-    /// Only a caller that stops reports an unknown outcome with a ticket. That is right if the node was removed.
+    /// Only a caller that stops reports an unknown outcome with a ticket. That is right if the node
+    /// was removed.
     fn check_stop(
         &mut self,
         cluster: &Cluster<'_, AnyLedger>,

@@ -1,4 +1,5 @@
-//! Plants a divergence, which every healthy member must report until it is repaired, and which must not stay in the leadership.
+//! Plants a divergence, which every healthy member must report until it is repaired, and which must
+//! not stay in the leadership.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,8 @@ use crate::cluster::divergence::check_report;
 use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Failure, Promise, Write};
 
-/// Time limits in election timeouts. A comparison may wait behind another one, and each waits for a slow member, in several attempts.
+/// Time limits in election timeouts. A comparison may wait behind another one, and each waits for a
+/// slow member, in several attempts.
 const WRITE_TIMEOUTS: u32 = 40;
 const COMPARISON_TIMEOUTS: u32 = 400;
 
@@ -99,9 +101,9 @@ impl Run<'_> {
         self.expect_reports(&|reported| healthy.iter().all(|id| !reported.contains(id)))
     }
 
-    /// An outvoted state can spread to all healthy members, which then serve nobody. The operator does
-    /// what their status says: it brings the other voters back, and if that is not enough, it compares.
-    /// Returns whether it had to.
+    /// An outvoted state can spread to all healthy members, which then serve nobody. The operator
+    /// does what their status says: it brings the other voters back, and if that is not enough, it
+    /// compares. Returns whether it had to.
     pub(super) fn restore_service(&mut self) -> Result<bool, Failure> {
         let is_down = self.do_all_refuse_clients();
         if !self.cluster.exempts(Exemption::NoTrustedVoter, is_down) {
@@ -118,7 +120,8 @@ impl Run<'_> {
         Ok(true)
     }
 
-    /// The operator accepts the state of an outvoted member from which it has recovered the cluster.
+    /// The operator accepts the state of an outvoted member from which it has recovered the
+    /// cluster.
     pub(super) fn accept_state(&mut self, survivor: NodeId) {
         let view = self.cluster.view(survivor);
         let refuses = view.is_some_and(|view| view.has_wrong_state);
@@ -140,8 +143,8 @@ impl Run<'_> {
         self.compare_healthy(node).map(drop)
     }
 
-    /// If a majority of the voters is equal and not reported, one of them becomes the leader, and the members that differ from them refuse
-    /// their clients.
+    /// If a majority of the voters is equal and not reported, one of them becomes the leader, and
+    /// the members that differ from them refuse their clients.
     fn expect_equal_leader(&mut self, comparison: &Comparison) -> Result<(), Failure> {
         self.wait(Promise::ReportsDivergence, WRITE_TIMEOUTS, &mut |run| {
             let Some(leader) = run.leader() else {
@@ -206,7 +209,8 @@ impl Run<'_> {
         })
     }
 
-    /// Asks until a comparison includes all healthy members. One of them may be busy with snapshots in all attempts.
+    /// Asks until a comparison includes all healthy members. One of them may be busy with snapshots
+    /// in all attempts.
     fn compare_healthy(&mut self, node: NodeId) -> Result<Comparison, Failure> {
         let mut token = self.cluster.admin(node, Admin::Compare);
         let mut latest = None;

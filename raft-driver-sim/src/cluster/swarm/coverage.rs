@@ -1,7 +1,8 @@
 //! Measures for how much of a run each invariant is really checked.
 //!
-//! The report gives the share of the simulated time for which each invariant was checked. An invariant of the recovery phase counts only
-//! while its deadline runs. If an invariant has checks in both phases, the report gives a single share for all of them.
+//! The report gives the share of the simulated time for which each invariant was checked. An
+//! invariant of the recovery phase counts only while its deadline runs. If an invariant has checks
+//! in both phases, the report gives a single share for all of them.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -64,7 +65,8 @@ impl Run<'_> {
         }
     }
 
-    /// Counts the time since the last call for the others, weighted by the share of the members that have no exemption now.
+    /// Counts the time since the last call for the others, weighted by the share of the members
+    /// that have no exemption now.
     pub(super) fn sample_coverage(&mut self) {
         let began = std::mem::replace(&mut self.sampled, self.cluster.now());
         let time = self.sampled.since(began);

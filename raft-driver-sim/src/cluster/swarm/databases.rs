@@ -1,6 +1,8 @@
-//! Databases that are deleted, restored from an old copy, or mixed up, while their data directories stay.
+//! Databases that are deleted, restored from an old copy, or mixed up, while their data directories
+//! stay.
 //!
-//! A node that loses its database has lost the only copy of its compacted entries, so it counts as a [victim](super::healing).
+//! A node that loses its database has lost the only copy of its compacted entries, so it counts as
+//! a [victim](super::healing).
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +17,8 @@ use crate::cluster::exemptions::Exemption;
 use crate::cluster::exits::refuses_database;
 use crate::cluster::{Crash, Failure, Promise, Setup, Write};
 
-/// How many election timeouts a member has to get its database back. Its first choice of a peer may have no space for an export.
+/// How many election timeouts a member has to get its database back. Its first choice of a peer may
+/// have no space for an export.
 const RESTORE_TIMEOUTS: u32 = 60;
 
 /// Enough for a bootstrap, a command and a sync of the database, with the default timing.
@@ -44,7 +47,8 @@ impl Run<'_> {
             && self.plan.has_database(node)
             && !self.may_be_bootstrapping()
             && self.operator.can_spare(&victims);
-        // A node with a corrupt directory does not look at its database. It would refuse that only after a later repair.
+        // A node with a corrupt directory does not look at its database. It would refuse that only
+        // after a later repair.
         let can_refuse = !self.cluster.disk(node).is_damaged();
         may_lose
             && match fault {
@@ -87,7 +91,8 @@ impl Run<'_> {
             DatabaseFault::RestoreCopy => self.databases.copies[&node].as_copy(),
             DatabaseFault::WipeDirectory(other) if other == node => {
                 if self.disks.is_empty() {
-                    // A cluster without an id has recorded no disks, so nothing can prove where the database comes from.
+                    // A cluster without an id has recorded no disks, so nothing can prove where the
+                    // database comes from.
                     stored(self, node).as_copy()
                 } else {
                     stored(self, node)
@@ -187,8 +192,8 @@ impl Run<'_> {
         }
     }
 
-    /// A database that takes more than half of its disk cannot be exported. If the member that waits for it is needed for a deletion,
-    /// only larger disks help.
+    /// A database that takes more than half of its disk cannot be exported. If the member that
+    /// waits for it is needed for a deletion, only larger disks help.
     pub(super) fn make_space_for_exports(&mut self) {
         let members = self.operator.members();
         let largest = members.iter().map(|id| self.state_size(*id)).max();
@@ -203,7 +208,8 @@ impl Run<'_> {
         }
     }
 
-    /// Whether a majority needs a member that waits for an export, for which the leader has no space.
+    /// Whether a majority needs a member that waits for an export, for which the leader has no
+    /// space.
     pub(super) fn majority_awaits_export(&self) -> Option<bool> {
         // A node that waits to be admitted follows no leader.
         let id = self
@@ -212,7 +218,8 @@ impl Run<'_> {
             .filter(|id| self.plan.has_database(*id))?;
         let leader = self.cluster.member(id)?;
         let export = leader.machine().replica().state().ledger().bytes() as u64;
-        // An export also has the results that sessions still keep, so only the leader's attempt shows its real size.
+        // An export also has the results that sessions still keep, so only the leader's attempt
+        // shows its real size.
         let is_reported = self.log_status(id).cannot_export.is_some();
         let disk = self.cluster.disk(id);
         let fits = export + self.plan.limits().segment() <= disk.available()

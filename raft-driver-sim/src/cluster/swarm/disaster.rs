@@ -1,4 +1,5 @@
-//! Disaster recovery: all machines lose power, and the cluster continues from the longest log alone.
+//! Disaster recovery: all machines lose power, and the cluster continues from the longest log
+//! alone.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -60,8 +61,8 @@ impl Run<'_> {
         self.expect_first_response(node)
     }
 
-    /// The member with the longest log. `None` if a voter with an intact disk reports no position, because it has no state, or if
-    /// that member may have no database.
+    /// The member with the longest log. `None` if a voter with an intact disk reports no position,
+    /// because it has no state, or if that member may have no database.
     fn choose_survivor(&self) -> Option<Survivor> {
         let mut survivors = Vec::new();
         for node in self.operator.members() {
@@ -93,13 +94,16 @@ impl Run<'_> {
         Ok(found)
     }
 
-    /// The operator wipes all other machines. In a cluster that heals, the members among them must rejoin by themselves.
+    /// The operator wipes all other machines. In a cluster that heals, the members among them must
+    /// rejoin by themselves.
     fn replace_others(&mut self, survivor: &Survivor) {
         if std::mem::take(&mut self.is_majority_at_risk) {
-            // Acknowledged writes and membership changes may be lost, and other entries take their indexes.
+            // Acknowledged writes and membership changes may be lost, and other entries take their
+            // indexes.
             self.cluster.forget_history();
             self.clients.accept_loss();
-            // A permanent voter keeps its place while it waits for a replacement disk, although it is not a member then.
+            // A permanent voter keeps its place while it waits for a replacement disk, although it
+            // is not a member then.
             let is_permanent =
                 |id: &NodeId| self.plan.scales && id.0 < self.plan.initial_members as u64;
             self.operator.voters.retain(|id| {

@@ -1,4 +1,5 @@
-//! The checks of the exports of databases. Each sets up a sequence that independent faults almost never produce.
+//! The checks of the exports of databases. Each sets up a sequence that independent faults almost
+//! never produce.
 
 use core::time::Duration;
 
@@ -11,7 +12,8 @@ use super::step::{Check, Load};
 use crate::cluster::database::{ExportError, Stored};
 use crate::cluster::{Crash, Failure, Promise, Write};
 
-/// In election timeouts: a leader notices a hang after 15 s, which are up to 30 of them, and its successor must then export.
+/// In election timeouts: a leader notices a hang after 15 s, which are up to 30 of them, and its
+/// successor must then export.
 const SUCCESSOR_TIMEOUTS: u32 = 60;
 /// For the search for an export, and the import.
 const RESTORE_TIMEOUTS: u32 = 20;
@@ -40,7 +42,8 @@ impl Run<'_> {
                 Check::BlockedExport(_, Some(ExportError::UnnoticedDamage)) => {
                     plan.state == State::Database
                 }
-                // A leader without a database returns the leadership even while it sends a snapshot.
+                // A leader without a database returns the leadership even while it sends a
+                // snapshot.
                 Check::BlockedExport(..) => plan.state == State::Database || !plan.prefers_node_0,
                 Check::LastDatabase(_) => voters.len() == 3 && self.victims.is_empty(),
                 _ => plan.heals() && plan.state == State::Database,
@@ -54,7 +57,8 @@ impl Run<'_> {
             .unwrap_or_default()
     }
 
-    /// Waits for a quiet cluster, and returns its leader if that has a database and is not this node.
+    /// Waits for a quiet cluster, and returns its leader if that has a database and is not this
+    /// node.
     fn leader_with_database(&mut self, follower: NodeId) -> Result<Option<NodeId>, Failure> {
         self.complete_change(None)?;
         self.settle()?;
@@ -171,7 +175,8 @@ impl Run<'_> {
         }
         self.cluster.swap_disk(node, volume);
         self.revive(node);
-        // The leader must hear this disk before a deletion lets the last request of the small one succeed.
+        // The leader must hear this disk before a deletion lets the last request of the small one
+        // succeed.
         self.pass(4 * self.plan.timeout())?;
         self.minority.received = None;
         self.phase = Phase::Recovering;

@@ -1,4 +1,5 @@
-//! Injects the faults of the fault phase, in which any fault may hit any number of nodes and no progress is expected.
+//! Injects the faults of the fault phase, in which any fault may hit any number of nodes and no
+//! progress is expected.
 
 use core::time::Duration;
 
@@ -137,7 +138,8 @@ impl Run<'_> {
         }
     }
 
-    /// A full disk or a full queue drops some commands of a mixed pipeline, and would accept the later ones.
+    /// A full disk or a full queue drops some commands of a mixed pipeline, and would accept the
+    /// later ones.
     fn pipeline(&mut self, node: NodeId, is_mixed: bool) -> Result<(), Failure> {
         let mut writes = [0; 3].map(Write::pad);
         if is_mixed {

@@ -1,7 +1,7 @@
 //! Lost disks, twins and upgrades in a self-healing cluster.
 //!
-//! A *victim* is a node that may have lost its disk since the cluster was last complete. A *twin* is a second machine that runs under a
-//! victim's node id with another disk.
+//! A *victim* is a node that may have lost its disk since the cluster was last complete. A *twin*
+//! is a second machine that runs under a victim's node id with another disk.
 
 use raft_core::NodeId;
 use raft_replica::member::Start;
@@ -13,11 +13,14 @@ use super::step::Loss;
 use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Crash, Failure, Moment, Promise, SimDir};
 
-/// The time limit for self-healing, in election timeouts. The leader's wait doubles with each earlier disk replacement.
+/// The time limit for self-healing, in election timeouts. The leader's wait doubles with each
+/// earlier disk replacement.
 const HEALING_TIMEOUTS: u32 = 2_000;
-/// The cluster must stay complete for this many election timeouts, within which delayed packets arrive.
+/// The cluster must stay complete for this many election timeouts, within which delayed packets
+/// arrive.
 const STABLE_TIMEOUTS: u32 = 5;
-/// How many election timeouts the operator waits before each intervention in a cluster with small disks.
+/// How many election timeouts the operator waits before each intervention in a cluster with small
+/// disks.
 const INTERVENTION_TIMEOUTS: u32 = 50;
 
 impl Run<'_> {
@@ -91,8 +94,9 @@ impl Run<'_> {
         self.start(node);
     }
 
-    /// A removed node can return with its directory if it knows the cluster id. Otherwise it may be the survivor of another cluster, and
-    /// waits for an operator. With scaling, the operator adds no voters.
+    /// A removed node can return with its directory if it knows the cluster id. Otherwise it may be
+    /// the survivor of another cluster, and waits for an operator. With scaling, the operator adds
+    /// no voters.
     pub(super) fn may_readmit(&self, node: NodeId) -> bool {
         self.disks.contains_key(&node)
             && !self.plan.scales
@@ -168,13 +172,15 @@ impl Run<'_> {
             .take(self.plan.initial_members + self.plan.spares)
     }
 
-    /// Ends all faults and switches the twins off. The cluster must then get all its members back by itself.
+    /// Ends all faults and switches the twins off. The cluster must then get all its members back
+    /// by itself.
     pub(super) fn expect_healing(&mut self) -> Result<(), Failure> {
         // A disk that was replaced before it learned the cluster id waits for an operator.
         let had_no_id = self.plan.healing == Healing::AfterInit && self.disks.is_empty();
         for node in self.node_ids() {
             self.remove_twin(node, had_no_id);
-            // A corrupt directory never bootstraps, so in a cluster that has never run the operator empties it.
+            // A corrupt directory never bootstraps, so in a cluster that has never run the operator
+            // empties it.
             let is_corrupt =
                 self.cluster.leaders().is_empty() && self.cluster.disk(node).is_damaged();
             if self
@@ -214,8 +220,8 @@ impl Run<'_> {
         let operator = &mut self.operator;
         operator.spares.append(&mut operator.gone);
         if were_lists_short {
-            // A leader validates a change against the peer lists that it last received, so every node must send its new list before the
-            // next fault.
+            // A leader validates a change against the peer lists that it last received, so every
+            // node must send its new list before the next fault.
             self.pass(self.plan.timeout())?;
         }
         Ok(())
@@ -263,7 +269,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Such files do not count as free space, so a small disk may not be admitted with them, and then never moves them aside.
+    /// Such files do not count as free space, so a small disk may not be admitted with them, and
+    /// then never moves them aside.
     fn delete_files_without_cluster_id(&mut self) {
         let had_no_id = self.plan.healing == Healing::AfterInit && self.disks.is_empty();
         for node in self.victims.clone() {
@@ -279,7 +286,8 @@ impl Run<'_> {
         }
     }
 
-    /// An empty node that has heard a corrupt directory waits for a restart. That helps only after its last packets have arrived.
+    /// An empty node that has heard a corrupt directory waits for a restart. That helps only after
+    /// its last packets have arrived.
     fn stop_waiting_nodes(&mut self) {
         for node in self.operator.members() {
             let reason = self.log_status(node).waits_for;

@@ -1,6 +1,8 @@
-//! What operators do to hosts and addresses, including what the documentation advises against. It needs the real transport.
+//! What operators do to hosts and addresses, including what the documentation advises against. It
+//! needs the real transport.
 //!
-//! A stray host keeps running through the recovery phase, in which the member with its node id may be down for long.
+//! A stray host keeps running through the recovery phase, in which the member with its node id may
+//! be down for long.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -14,11 +16,13 @@ use super::stops::Stop;
 use crate::cluster::placement::Placement;
 use crate::cluster::{Crash, Failure, Promise};
 
-/// How many election timeouts an orchestrator waits for an orderly stop before it kills the process.
+/// How many election timeouts an orchestrator waits for an orderly stop before it kills the
+/// process.
 const GRACE_TIMEOUTS: u32 = 12;
 /// Within how many election timeouts a moved pod is ready. That is 10 s with the default timing.
 const POD_TIMEOUTS: u32 = 20;
-/// Within how many election timeouts a host of a former cluster exits, once it reaches the survivor.
+/// Within how many election timeouts a host of a former cluster exits, once it reaches the
+/// survivor.
 const RETIREMENT_TIMEOUTS: u32 = 12;
 
 /// The bytes per second of the responses to stale frames, at their rate limit.
@@ -28,7 +32,8 @@ const STALE_RESPONSE_RATE: u64 = 10 * 104;
 pub(super) struct Sites {
     /// The stray machines that the operator has switched on.
     pub(super) strays: BTreeSet<NodeId>,
-    /// The nodes that have stopped in order since the cluster was last complete. A clone of one may look like a moved pod.
+    /// The nodes that have stopped in order since the cluster was last complete. A clone of one may
+    /// look like a moved pod.
     pub(super) stopped: BTreeSet<NodeId>,
     /// Whether some nodes may still have an old address of another.
     pub(super) has_stale_addresses: bool,
@@ -88,7 +93,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// A replaced host must be kept until no node has its address, because it may hold a part of the majority's log.
+    /// A replaced host must be kept until no node has its address, because it may hold a part of
+    /// the majority's log.
     fn free_machine(&mut self) -> Option<NodeId> {
         let mut machines: Vec<_> = self.cluster.stray_machines().collect();
         machines.retain(|id| self.cluster.host(*id).placement != Placement::Replaced);
@@ -99,7 +105,8 @@ impl Run<'_> {
         Some(machine)
     }
 
-    /// The responses to a stray go to the real host of its node id, and use up this much of that link.
+    /// The responses to a stray go to the real host of its node id, and use up this much of that
+    /// link.
     pub(super) fn traffic_caused_by_strays(&self, node: NodeId) -> u64 {
         let has_its_id =
             |machine: &NodeId| self.cluster.host(*machine).settings.config.id() == node;
@@ -140,7 +147,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Restarts a node at a new address. Only the nodes in the bit set `informed` learn it at once, from DNS or from the operator.
+    /// Restarts a node at a new address. Only the nodes in the bit set `informed` learn it at once,
+    /// from DNS or from the operator.
     pub(super) fn move_host(&mut self, node: NodeId, informed: u64) {
         let dice = &mut self.dice;
         let longest = self.plan.timeout() * 60;
@@ -168,7 +176,8 @@ impl Run<'_> {
         }
     }
 
-    /// The cluster is complete, so every member has the current addresses, and has seen the current processes.
+    /// The cluster is complete, so every member has the current addresses, and has seen the current
+    /// processes.
     pub(super) fn settle_hosts(&mut self) -> Result<(), Failure> {
         self.end_rehearsal()?;
         for machine in self.cluster.stray_machines() {
@@ -186,7 +195,8 @@ impl Run<'_> {
         let began = self.cluster.now();
         self.pass(self.plan.timeout() * RETIREMENT_TIMEOUTS)?;
         self.was_checked(Promise::StopsPredecessor, began);
-        // A host sends nothing to a node that has left its cluster, and so never reaches the new one.
+        // A host sends nothing to a node that has left its cluster, and so never reaches the new
+        // one.
         let knows_survivor = |machine: &NodeId| {
             let member = self
                 .cluster
@@ -214,7 +224,8 @@ impl Run<'_> {
         }
     }
 
-    /// The hosts beside the survivor of a recovery were only unreachable. They keep running, and their nodes get new hosts.
+    /// The hosts beside the survivor of a recovery were only unreachable. They keep running, and
+    /// their nodes get new hosts.
     pub(super) fn lose_site(&mut self, survivor: NodeId) {
         let mut nodes: Vec<_> = self.node_ids().filter(|id| *id != survivor).collect();
         nodes.sort_by_key(|id| !self.operator.voters.contains(id));
@@ -236,14 +247,15 @@ impl Run<'_> {
         }
     }
 
-    /// A pod that restarts in order with a new IP address is ready soon, although no name resolves to it. So is its successor, if
-    /// the detour of two minutes outlasts both restarts.
+    /// A pod that restarts in order with a new IP address is ready soon, although no name resolves
+    /// to it. So is its successor, if the detour of two minutes outlasts both restarts.
     pub(super) fn expect_moved_pod(&mut self, node: NodeId) -> Result<(), Failure> {
         self.settle()?;
         self.move_pod(node)?;
         if 3 * POD_TIMEOUTS * self.plan.timeout() <= Duration::from_secs(120) {
             self.pass(POD_TIMEOUTS * self.plan.timeout())?;
-            // A refused host also hears the leader for a moment, so only a lasting contact shows that the detour was accepted.
+            // A refused host also hears the leader for a moment, so only a lasting contact shows
+            // that the detour was accepted.
             if self
                 .cluster
                 .view(node)

@@ -1,7 +1,8 @@
 //! Read replicas, which must never vote unless the operator promotes them.
 //!
-//! The other checks treat a read replica like any member: it must catch up, respond, heal and become ready. It is never part of the
-//! majority that they rely on, so any number of read replicas may have lasting faults while the voters must make progress.
+//! The other checks treat a read replica like any member: it must catch up, respond, heal and
+//! become ready. It is never part of the majority that they rely on, so any number of read replicas
+//! may have lasting faults while the voters must make progress.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use super::operator::Change;
 use super::run::Run;
 use crate::cluster::{Failure, Promise};
 
-/// The nodes that have ever been added as read replicas, each with the commit index at that time. It may have voted before that entry.
+/// The nodes that have ever been added as read replicas, each with the commit index at that time.
+/// It may have voted before that entry.
 pub(super) type LearnersSince = BTreeMap<NodeId, LogIndex>;
 
 impl Run<'_> {

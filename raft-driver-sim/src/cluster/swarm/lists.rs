@@ -1,6 +1,7 @@
 //! Peer lists that name only a majority of the voters, and the loss of all listed hosts at once.
 //!
-//! The listed nodes bootstrap when all of them are empty. So the others must never be able to commit without them.
+//! The listed nodes bootstrap when all of them are empty. So the others must never be able to
+//! commit without them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,8 @@ use super::step::Load;
 use crate::cluster::{Crash, Failure, Promise};
 use raft_replica::member::Start;
 
-/// Within how many election timeouts a node that runs is heard by another one, and empty nodes have bootstrapped.
+/// Within how many election timeouts a node that runs is heard by another one, and empty nodes have
+/// bootstrapped.
 const CONTACT_TIMEOUTS: u32 = 16;
 
 pub(super) struct ShortList {
@@ -26,7 +28,8 @@ pub(super) struct ShortList {
 }
 
 impl Run<'_> {
-    /// An unlisted node is reached at its address in the log, which the operator must not have left behind.
+    /// An unlisted node is reached at its address in the log, which the operator must not have left
+    /// behind.
     pub(super) fn may_shorten_lists(&self) -> bool {
         self.plan.heals()
             && self.phase == Phase::Recovered
@@ -36,8 +39,9 @@ impl Run<'_> {
             && (self.plan.has_names || self.cluster.wires.addresses.moves == 0)
     }
 
-    /// Gives the nodes in the bit set `owners` a list of just a majority. With scaling, it names the permanent voters: the initial
-    /// members, and a read replica that a recovery has made a voter.
+    /// Gives the nodes in the bit set `owners` a list of just a majority. With scaling, it names
+    /// the permanent voters: the initial members, and a read replica that a recovery has made a
+    /// voter.
     pub(super) fn shorten_lists(&mut self, owners: u64) -> Result<(), Failure> {
         let voters = &self.operator.voters;
         let listed: BTreeSet<_> = if self.plan.scales {
@@ -81,7 +85,8 @@ impl Run<'_> {
         self.cluster.admin(node, Admin::SetAddresses(peers));
     }
 
-    /// No leader gives the majority to voters that a list omits, if it has heard from a node with that list.
+    /// No leader gives the majority to voters that a list omits, if it has heard from a node with
+    /// that list.
     pub(super) fn check_lists(&mut self, node: NodeId) -> Result<(), Failure> {
         let (Some(list), Some(member)) = (&mut self.short_list, self.cluster.member(node)) else {
             return Ok(());
@@ -105,7 +110,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// A leader's status names every permanent voter that has lost its vote. `raft members` calls the cluster healthy otherwise.
+    /// A leader's status names every permanent voter that has lost its vote. `raft members` calls
+    /// the cluster healthy otherwise.
     pub(super) fn check_missing_voters(&self) -> Result<(), Failure> {
         let leader = self
             .cluster
@@ -156,9 +162,11 @@ impl Run<'_> {
         })
     }
 
-    /// The operator empties all listed hosts, while others keep their data. That ends the run, because it may start a second history.
+    /// The operator empties all listed hosts, while others keep their data. That ends the run,
+    /// because it may start a second history.
     ///
-    /// If one of the empty nodes `listens` before the rest start, it prevents their bootstrap until it is restarted.
+    /// If one of the empty nodes `listens` before the rest start, it prevents their bootstrap until
+    /// it is restarted.
     pub(super) fn rebuild(&mut self, listens: bool) -> Result<(), Failure> {
         let listed = self.short_list.take().map(|list| list.listed);
         let listed = listed.expect("the step needs a short list");
@@ -177,11 +185,13 @@ impl Run<'_> {
                 self.wipe(node);
             }
         }
-        // A recovery may have made a read replica a voter. It takes part in no bootstrap until the operator has corrected its settings.
+        // A recovery may have made a read replica a voter. It takes part in no bootstrap until the
+        // operator has corrected its settings.
         for node in &listed {
             self.cluster.settings_mut(*node).learners.remove(node);
         }
-        // A leader that has lost its majority steps down meanwhile. The new cluster may reuse its term.
+        // A leader that has lost its majority steps down meanwhile. The new cluster may reuse its
+        // term.
         self.cluster.run_for(3 * self.plan.timeout())?;
         self.cluster.safety = Default::default();
         if listens {
@@ -191,7 +201,8 @@ impl Run<'_> {
             for &node in &survivors {
                 self.cluster.crash(node, Crash::Kill);
             }
-            // Their last packets must not reach the other empty nodes, which would then wait for a restart too.
+            // Their last packets must not reach the other empty nodes, which would then wait for a
+            // restart too.
             self.cluster.run_for(wait)?;
             listed.iter().for_each(|id| self.cluster.start(*id));
             self.cluster.run_for(wait)?;
@@ -213,7 +224,8 @@ impl Run<'_> {
         self.check_second_cluster_is_reported(&listed, &survivors)
     }
 
-    /// The disaster may also have damaged the disks that are left. They may still hold the only copy of the data.
+    /// The disaster may also have damaged the disks that are left. They may still hold the only
+    /// copy of the data.
     fn damage_survivors(&mut self, survivors: &[NodeId], listener: NodeId) {
         let address = self.cluster.address_of(listener);
         for &node in survivors {

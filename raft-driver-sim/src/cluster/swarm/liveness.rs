@@ -1,4 +1,5 @@
-//! The liveness checks of the recovery phase, in which only a minority has faults and the others must make progress.
+//! The liveness checks of the recovery phase, in which only a minority has faults and the others
+//! must make progress.
 
 use core::time::Duration;
 
@@ -20,7 +21,8 @@ const BACKOFF_TIMEOUTS: u32 = 128;
 const CHANGE_TIMEOUTS: u32 = 40;
 const LEARN_REMOVAL_TIMEOUTS: u32 = 12;
 const FREE_SPACE_WAIT: Duration = Duration::from_secs(10);
-/// A leader keeps entries for a follower whose disk hangs until that falls silent, which takes up to this many election timeouts.
+/// A leader keeps entries for a follower whose disk hangs until that falls silent, which takes up
+/// to this many election timeouts.
 const STALLED_FOLLOWER_TIMEOUTS: u32 = 50;
 const QUIET_LOAD: Load = Load::Light(4);
 
@@ -31,7 +33,8 @@ impl Run<'_> {
             self.expect_healing()?;
         }
         if self.phase == Phase::Faults && self.plan.disks == Disks::TooSmall {
-            // A member whose disk cannot hold the state counts as faulty, so the state shrinks before other faults begin.
+            // A member whose disk cannot hold the state counts as faulty, so the state shrinks
+            // before other faults begin.
             if !self.databases.lost.is_empty() {
                 self.make_space_for_exports();
             }
@@ -139,7 +142,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits for the commands that are pending on healthy members, which may date from the fault phase. Then abandons any later ones.
+    /// Waits for the commands that are pending on healthy members, which may date from the fault
+    /// phase. Then abandons any later ones.
     pub(super) fn finish_commands(&mut self) -> Result<(), Failure> {
         let next = self.clients.submitted();
         let limit = BACKOFF_TIMEOUTS + RESPONSE_TIMEOUTS;
@@ -161,8 +165,9 @@ impl Run<'_> {
         self.forget_commands()
     }
 
-    /// Whether a member says that its disk is full, and the disk agrees: without the log, it has no space for another copy of the state
-    /// and the reserve. A member that only believes so must not excuse itself.
+    /// Whether a member says that its disk is full, and the disk agrees: without the log, it has no
+    /// space for another copy of the state and the reserve. A member that only believes so must not
+    /// excuse itself.
     pub(super) fn is_full(&self, node: NodeId) -> bool {
         let log = self.cluster.disk(node).files("log/");
         self.reports_full_disk(node) && self.lacks_space(node, log.iter().map(|file| file.1).sum())
@@ -173,7 +178,8 @@ impl Run<'_> {
         self.reports_full_disk(node) && self.lacks_space(node, 0)
     }
 
-    /// Whether the simulated disk could not hold another copy of the state and the reserve, even with `freed` more bytes.
+    /// Whether the simulated disk could not hold another copy of the state and the reserve, even
+    /// with `freed` more bytes.
     pub(super) fn lacks_space(&self, node: NodeId, freed: u64) -> bool {
         let disk = self.cluster.disk(node);
         let size = |folder| disk.files(folder).iter().map(|file| file.1).sum::<u64>();
@@ -219,7 +225,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Where the clients of a node go. If it refuses them because of its state, another member must serve them.
+    /// Where the clients of a node go. If it refuses them because of its state, another member must
+    /// serve them.
     pub(super) fn server_for(&self, node: NodeId) -> NodeId {
         let refuses = |id: &NodeId| self.cluster.view(*id).map(|view| view.has_wrong_state);
         if refuses(&node) != Some(true) {
@@ -256,7 +263,8 @@ impl Run<'_> {
         self.expect_stored_counters(&counters)
     }
 
-    /// Sends a command and a read to each healthy member that has not completed one, and names such a member.
+    /// Sends a command and a read to each healthy member that has not completed one, and names such
+    /// a member.
     pub(super) fn missing_response(&mut self) -> Option<String> {
         let mut missing = None;
         for node in self.healthy() {
@@ -305,8 +313,8 @@ impl Run<'_> {
         })
     }
 
-    /// Whether a follower applies nothing, so that it cannot open a session. Either the state has grown on a leader with a larger disk,
-    /// or a database leaves no space to import or export it.
+    /// Whether a follower applies nothing, so that it cannot open a session. Either the state has
+    /// grown on a leader with a larger disk, or a database leaves no space to import or export it.
     fn is_stuck(&self, node: NodeId) -> bool {
         let Some(leader) = self.leader().filter(|id| *id != node) else {
             return false;
@@ -336,7 +344,8 @@ impl Run<'_> {
         self.leader() == Some(leader) && log.members.iter().all(is_unfit)
     }
 
-    /// Repeats the pending membership change at the `preferred` node, or else at another healthy one.
+    /// Repeats the pending membership change at the `preferred` node, or else at another healthy
+    /// one.
     pub(super) fn complete_change(&mut self, preferred: Option<NodeId>) -> Result<(), Failure> {
         while let Some(change) = self.operator.change {
             let healthy = self.healthy();
@@ -368,7 +377,8 @@ impl Run<'_> {
         self.start(node);
         self.wait(Promise::LearnsRemoval, LEARN_REMOVAL_TIMEOUTS, &mut |run| {
             let peers = &run.cluster.host(node).peers;
-            // A node does not connect to former members, and cannot know that one of them has been added again.
+            // A node does not connect to former members, and cannot know that one of them has been
+            // added again.
             let removed = run.cluster.member(node)?.member();
             let is_known = |id: &NodeId| peers.contains(id) && !removed.is_former_member(*id);
             let can_ask = run.healthy().iter().any(is_known);
@@ -382,7 +392,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The operator is done with a removed node. With scaling it keeps asking to join, and otherwise its machine becomes a spare one.
+    /// The operator is done with a removed node. With scaling it keeps asking to join, and
+    /// otherwise its machine becomes a spare one.
     pub(super) fn dispose_of_removed(&mut self, node: NodeId) {
         self.cluster.crash(node, Crash::Kill);
         self.operator.removed.retain(|id| *id != node);
@@ -408,7 +419,8 @@ impl Run<'_> {
         self.elect()
     }
 
-    /// A request to compact the log gets a reply. It succeeds unless the disk is small, and then no applied entry is left.
+    /// A request to compact the log gets a reply. It succeeds unless the disk is small, and then no
+    /// applied entry is left.
     pub(super) fn expect_compaction(&mut self, node: NodeId) -> Result<(), Failure> {
         let applied = self.applied(node);
         let mut reply = None;
@@ -470,14 +482,16 @@ impl Run<'_> {
         let reserve = self.plan.limits().segment() / 8 + 512;
         let bound =
             2 * self.plan.limits().segment() + reserve + self.empty_snapshot() + 4 * ENTRY_OVERHEAD;
-        // Without a hint, a member keeps the usual entries until its next checkpoint. A file ends with a whole write, which may hold a
-        // request of large writes, or all entries that have arrived during a slow sync.
+        // Without a hint, a member keeps the usual entries until its next checkpoint. A file ends
+        // with a whole write, which may hold a request of large writes, or all entries that have
+        // arrived during a slow sync.
         let large_request = MAX_PENDING_COMMANDS as u64 * self.plan.large_write();
         let last_write = large_request.max(self.plan.limits().uncommitted as u64);
         let unnoticed = self.plan.limits().log + last_write;
         for node in self.healthy() {
             let used = self.cluster.disk(node).used();
-            // It also keeps the export that it has offered to a member whose disk is full, and the entries after that export.
+            // It also keeps the export that it has offered to a member whose disk is full, and the
+            // entries after that export.
             let snapshots = self.cluster.disk(node).files("snapshots/").into_iter();
             let mut faulty = self.minority.faulty.iter();
             let is_offered = faulty.any(|id| self.cluster.disk(*id).is_filled());

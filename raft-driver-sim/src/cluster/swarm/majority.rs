@@ -1,4 +1,5 @@
-//! The lasting faults of a minority in the recovery phase, and the time that the majority gets to make progress.
+//! The lasting faults of a minority in the recovery phase, and the time that the majority gets to
+//! make progress.
 
 use core::time::Duration;
 
@@ -13,13 +14,15 @@ use crate::cluster::{Crash, Failure, Promise};
 
 /// How many election timeouts of a wait may pass without a leader.
 const LEADERLESS_TIMEOUTS: u32 = 30;
-/// For how many election timeouts a member remembers slow syncs. Until then, a leader may take a hang for a long job.
+/// For how many election timeouts a member remembers slow syncs. Until then, a leader may take a
+/// hang for a long job.
 const SLOW_DISK_TIMEOUTS: u32 = 60;
 /// The limit of each wait, including the time in which data flows.
 const MAX_WAIT_TIMEOUTS: u32 = 600;
 /// A member measures its disk and repeats a failed write once a second.
 const HOUSEKEEPING: Duration = Duration::from_secs(3);
-/// How many snapshots a member may receive from one leader: an old one that was in transit, a corrupt one, and an intact one.
+/// How many snapshots a member may receive from one leader: an old one that was in transit, a
+/// corrupt one, and an intact one.
 pub(super) const MAX_SNAPSHOTS_PER_LEADER: u64 = 3;
 
 #[derive(Default)]
@@ -27,7 +30,8 @@ pub(super) struct Minority {
     pub(super) faulty: Vec<NodeId>,
     /// The faulty nodes that will return over a slow link.
     pub(super) slow: Vec<NodeId>,
-    /// The number of leaders so far, and how many snapshots each node had received when the last one was elected.
+    /// The number of leaders so far, and how many snapshots each node had received when the last
+    /// one was elected.
     pub(super) received: Option<(usize, Vec<u64>)>,
 }
 
@@ -133,11 +137,12 @@ impl Run<'_> {
             .any(|(bit, name)| bits >> bit & 1 == 1 && *name == marker)
     }
 
-    /// Checks the number of snapshot transfers, and restarts any member that has exited late because of a fault from the fault phase. Also
-    /// undoes what the operator no longer needs.
+    /// Checks the number of snapshot transfers, and restarts any member that has exited late
+    /// because of a fault from the fault phase. Also undoes what the operator no longer needs.
     pub(super) fn supervise(&mut self) -> Result<(), Failure> {
         let leaders = self.cluster.leaders().len();
-        // On a small disk, writes win over a transfer, so a follower may need any number of snapshots until they pause.
+        // On a small disk, writes win over a transfer, so a follower may need any number of
+        // snapshots until they pause.
         let writes_win = self.phase == Phase::Recovering
             && self.load == Load::Busy
             && self.plan.disks != Disks::Ample;
@@ -186,7 +191,8 @@ impl Run<'_> {
         }
     }
 
-    /// Waits until `missing` returns `None`. Elections have a limit of their own, and the clock stands during some transfers.
+    /// Waits until `missing` returns `None`. Elections have a limit of their own, and the clock
+    /// stands during some transfers.
     pub(super) fn wait(
         &mut self,
         invariant: Promise,
@@ -270,8 +276,8 @@ struct Progress {
     applied: LogIndex,
 }
 
-/// Whether a member has received a chunk of a large transfer, or has advanced and still lags behind where another member was before.
-/// Only those count that have yet to apply the `backlog`.
+/// Whether a member has received a chunk of a large transfer, or has advanced and still lags behind
+/// where another member was before. Only those count that have yet to apply the `backlog`.
 fn has_progressed(before: &[Progress], after: &[Progress], backlog: Option<LogIndex>) -> bool {
     let end = before
         .iter()

@@ -1,7 +1,8 @@
-//! Mistakes of a careful operator, which start a second cluster that has the key and the addresses of the first.
+//! Mistakes of a careful operator, which start a second cluster that has the key and the addresses
+//! of the first.
 //!
-//! No member may exit because of them, which [`exits`](crate::cluster::exits) checks. [`databases`](super::databases) has the mistake of
-//! starting a node with a foreign database.
+//! No member may exit because of them, which [`exits`](crate::cluster::exits) checks.
+//! [`databases`](super::databases) has the mistake of starting a node with a foreign database.
 
 use raft_core::NodeId;
 use raft_replica::member::{Reply, Step};
@@ -11,7 +12,8 @@ use super::step::Mistake;
 use crate::cluster::placement::Placement;
 use crate::cluster::{Crash, Failure, Promise};
 
-/// For how many election timeouts the operator tries to grow a rehearsal, and lets a removed node run.
+/// For how many election timeouts the operator tries to grow a rehearsal, and lets a removed node
+/// run.
 const MISTAKE_TIMEOUTS: u32 = 16;
 /// Within how many election timeouts a cluster reports a rehearsal that reaches it.
 const REPORT_TIMEOUTS: u32 = 12;
@@ -43,7 +45,8 @@ impl Run<'_> {
         Some([machines.next()?, machines.next()?])
     }
 
-    /// Recovers a copy of a node's disk at another address, and adds a node with a new id. It runs until the cluster is complete again.
+    /// Recovers a copy of a node's disk at another address, and adds a node with a new id. It runs
+    /// until the cluster is complete again.
     fn rehearse(&mut self, node: NodeId) -> Result<(), Failure> {
         let [first, second] = self.rehearsal_machines().expect("the step needs machines");
         self.sites.strays.retain(|id| ![first, second].contains(id));
@@ -75,7 +78,8 @@ impl Run<'_> {
         is_recovered
     }
 
-    /// Switches a rehearsal off. If it knows the name of a member, that member must have reported it.
+    /// Switches a rehearsal off. If it knows the name of a member, that member must have reported
+    /// it.
     pub(super) fn end_rehearsal(&mut self) -> Result<(), Failure> {
         let is_mistaken = |id: &NodeId| self.cluster.host(*id).placement == Placement::Mistaken;
         let machines: Vec<_> = self.cluster.stray_machines().filter(is_mistaken).collect();
@@ -97,8 +101,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// To a member that does not know of the removal, and to an empty node that hears only the removed one, this looks exactly like a real
-    /// recovery. So there must be neither.
+    /// To a member that does not know of the removal, and to an empty node that hears only the
+    /// removed one, this looks exactly like a real recovery. So there must be neither.
     fn may_recover_removed(&self, node: NodeId) -> bool {
         let knows_removal = |id: NodeId| {
             let state = self.cluster.member(id)?.member().state();

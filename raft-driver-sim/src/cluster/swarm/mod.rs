@@ -1,8 +1,8 @@
-//! Random clusters of complete members under random faults. [`Promise`](crate::cluster::Promise) defines each invariant with its bounds.
-//! T is the election timeout.
+//! Random clusters of complete members under random faults. [`Promise`](crate::cluster::Promise)
+//! defines each invariant with its bounds. T is the election timeout.
 //!
-//! A run alternates between a *fault phase*, in which any fault may happen, and a *recovery phase*, in which only a minority has faults
-//! and the others must make progress.
+//! A run alternates between a *fault phase*, in which any fault may happen, and a *recovery phase*,
+//! in which only a minority has faults and the others must make progress.
 //!
 //! ```
 //! use raft_driver_sim::cluster::swarm::Swarm;
@@ -13,47 +13,58 @@
 //!
 //! # What a run does
 //!
-//! A seed chooses the cluster: its size, its timing, any combination of features, and size limits of a few KiB, so that snapshots and full
-//! queues are common. Clients write and read on every member, while two phases alternate:
+//! A seed chooses the cluster: its size, its timing, any combination of features, and size limits
+//! of a few KiB, so that snapshots and full queues are common. Clients write and read on every
+//! member, while two phases alternate:
 //!
-//! - The **fault phase** injects a random half of the kinds of faults, on any number of nodes. They hit processes, disks, databases, links
-//!   and clocks. Meanwhile an operator changes the membership, upgrades the application, and makes mistakes, such as attaching any data
-//!   directory that the run has had to any one host.
-//! - In the **recovery phase**, only a minority of the voters and any read replicas remain faulty. The other nodes must make progress under
-//!   a load that their links can carry.
+//! - The **fault phase** injects a random half of the kinds of faults, on any number of nodes. They
+//!   hit processes, disks, databases, links and clocks. Meanwhile an operator changes the
+//!   membership, upgrades the application, and makes mistakes, such as attaching any data directory
+//!   that the run has had to any one host.
+//! - In the **recovery phase**, only a minority of the voters and any read replicas remain faulty.
+//!   The other nodes must make progress under a load that their links can carry.
 //!
-//! Finally all machines lose power, and the cluster is recovered from one member. `step.rs` defines each fault and each action of the
-//! operator.
+//! Finally all machines lose power, and the cluster is recovered from one member. `step.rs` defines
+//! each fault and each action of the operator.
 //!
-//! Three of five seeds use the real transport, on links that carry at least 64 KiB per T, and `--wire` makes all seeds use it. Half of
-//! those runs have host names and DNS caches, a third have a node behind NAT, and one in 16 has a key. Independently, a host's peers may
-//! share one uplink that queues 2 T of traffic, datagrams may overtake each other, and those for an absent host may wait for ARP in a
-//! bounded send buffer. A fifth of these runs have TCP connections, which keep the order, stall and are reset. UDP is then either blocked,
-//! or each process draws whether it has TCP.
+//! Three of five seeds use the real transport, on links that carry at least 64 KiB per T, and
+//! `--wire` makes all seeds use it. Half of those runs have host names and DNS caches, a third have
+//! a node behind NAT, and one in 16 has a key. Independently, a host's peers may share one uplink
+//! that queues 2 T of traffic, datagrams may overtake each other, and those for an absent host may
+//! wait for ARP in a bounded send buffer. A fifth of these runs have TCP connections, which keep
+//! the order, stall and are reset. UDP is then either blocked, or each process draws whether it has
+//! TCP.
 //!
 //! # Limits of the fault model
 //!
-//! - A power cut loses all unsynced file contents and names, or a random part of them. A killed process keeps its page cache, and after a
-//!   failed sync the data is only in that cache.
-//! - A quota or the inodes run out only on a node that has applied an entry. That node must keep running. Only if it has since lost its log
-//!   may its next start fail.
-//! - Bits never flip in the last write of a log segment, because that is indistinguishable from a torn write.
-//! - An old copy is restored only with self-healing, only from the node's current incarnation, and only if another voter has stored a later
-//!   counter for that disk, or must have by now. That voter is made reachable, in time or before any other, and the copy must then be
-//!   refused. If the copy has new birth times, that voter stays unreachable for longer, and the copy restarts meanwhile.
+//! - A power cut loses all unsynced file contents and names, or a random part of them. A killed
+//!   process keeps its page cache, and after a failed sync the data is only in that cache.
+//! - A quota or the inodes run out only on a node that has applied an entry. That node must keep
+//!   running. Only if it has since lost its log may its next start fail.
+//! - Bits never flip in the last write of a log segment, because that is indistinguishable from a
+//!   torn write.
+//! - An old copy is restored only with self-healing, only from the node's current incarnation, and
+//!   only if another voter has stored a later counter for that disk, or must have by now. That
+//!   voter is made reachable, in time or before any other, and the copy must then be refused. If
+//!   the copy has new birth times, that voter stays unreachable for longer, and the copy restarts
+//!   meanwhile.
 //! - A node that moves to a current copy of its files is confirmed by the operator within 4 T.
-//! - The clones that nothing stops are left out: a clone gets a new address, and is neither of an only voter nor of a node that has moved
-//!   in order since the cluster was last complete. Stray hosts are switched off before `recover`.
-//! - A removed node is recovered only while every member knows of the removal and none has lost its disk, because the others cannot tell
-//!   that from a real recovery.
-//! - A wrong directory is not started if it is one that the members cannot tell from a real one, and the report counts these as exemptions.
-//!   The operator attaches a wrong directory only after the cluster has got its id, and while no two machines run with the same node id.
-//!   With self-healing, all addresses must also be current. Removed nodes are switched off meanwhile.
-//! - The operator shortens the peer lists of nodes only while no member is missing, and while the log has the current address of each. The
-//!   run then waits for 2 T, so that the leader hears of the short lists. No host is replaced while a list is short.
-//! - With scaling, the bootstrap nodes alone must be able to spare the lost disks and the stopped extra nodes, and the operator adds no
-//!   voters.
-//! - A follower that has returned over a slow link is paused before the checks that change the leader.
+//! - The clones that nothing stops are left out: a clone gets a new address, and is neither of an
+//!   only voter nor of a node that has moved in order since the cluster was last complete. Stray
+//!   hosts are switched off before `recover`.
+//! - A removed node is recovered only while every member knows of the removal and none has lost its
+//!   disk, because the others cannot tell that from a real recovery.
+//! - A wrong directory is not started if it is one that the members cannot tell from a real one,
+//!   and the report counts these as exemptions. The operator attaches a wrong directory only after
+//!   the cluster has got its id, and while no two machines run with the same node id. With
+//!   self-healing, all addresses must also be current. Removed nodes are switched off meanwhile.
+//! - The operator shortens the peer lists of nodes only while no member is missing, and while the
+//!   log has the current address of each. The run then waits for 2 T, so that the leader hears of
+//!   the short lists. No host is replaced while a list is short.
+//! - With scaling, the bootstrap nodes alone must be able to spare the lost disks and the stopped
+//!   extra nodes, and the operator adds no voters.
+//! - A follower that has returned over a slow link is paused before the checks that change the
+//!   leader.
 //! - `recover` is skipped if a member with an intact disk has no log position to compare.
 
 mod aim;
@@ -124,7 +135,8 @@ pub struct Swarm {
 }
 
 impl Swarm {
-    /// The run of a seed. One in three aims its faults. With the feature `wire`, three of five seeds use the real transport.
+    /// The run of a seed. One in three aims its faults. With the feature `wire`, three of five
+    /// seeds use the real transport.
     pub fn new(seed: u64) -> Self {
         let mut swarm = Swarm::with_dice(seed, None);
         if cfg!(feature = "wire") && seed % 5 < 3 {
@@ -133,7 +145,8 @@ impl Swarm {
         swarm
     }
 
-    /// Creates a run for a fuzzer: each byte decides one choice about the cluster or a fault. The run is [brief](Self::brief).
+    /// Creates a run for a fuzzer: each byte decides one choice about the cluster or a fault. The
+    /// run is [brief](Self::brief).
     pub fn from_choices(choices: &[u8]) -> Self {
         Swarm::with_dice(0, Some(choices)).brief()
     }
@@ -158,8 +171,8 @@ impl Swarm {
         self
     }
 
-    /// The same run over the real transport. Its links carry at least 64 KiB in an election timeout, because QUIC's datagrams
-    /// do not shrink with the limits of the members.
+    /// The same run over the real transport. Its links carry at least 64 KiB in an election
+    /// timeout, because QUIC's datagrams do not shrink with the limits of the members.
     #[cfg(feature = "wire")]
     #[must_use]
     pub fn on_wire(mut self) -> Self {
@@ -206,7 +219,8 @@ impl Swarm {
         (run.totals(), result)
     }
 
-    /// Runs and records everything, for a [timeline](crate::timeline). The notes of the header name the steps.
+    /// Runs and records everything, for a [timeline](crate::timeline). The notes of the header name
+    /// the steps.
     pub fn record(&self) -> Recording {
         let Script { seed, plan, .. } = &self.script;
         let mut recorder = Recorder::default();
@@ -222,8 +236,9 @@ impl Swarm {
         recorder.finish(header, end)
     }
 
-    /// If this run fails, searches for a shorter one that fails in the same way, and returns it as TOML for
-    /// [`from_script`](Self::from_script). The search ends after a few minutes, with the shortest run so far.
+    /// If this run fails, searches for a shorter one that fails in the same way, and returns it as
+    /// TOML for [`from_script`](Self::from_script). The search ends after a few minutes, with the
+    /// shortest run so far.
     pub fn shrink(&self) -> Option<String> {
         let (run, result) = self.play(None);
         let script = Script {

@@ -1,8 +1,10 @@
 //! Data directories that are restored from an old copy.
 //!
-//! An old copy is detected only by a *witness*, a peer that has stored a later counter of that disk. So the swarm restores a copy only if
-//! there is one, or must be by now. It connects the two within the two election timeouts for which the copy waits, or before the copy
-//! reaches anyone else. Only [copied files](crate::cluster::file_copies) wait without a limit, so their witness may stay away for longer.
+//! An old copy is detected only by a *witness*, a peer that has stored a later counter of that
+//! disk. So the swarm restores a copy only if there is one, or must be by now. It connects the two
+//! within the two election timeouts for which the copy waits, or before the copy reaches anyone
+//! else. Only [copied files](crate::cluster::file_copies) wait without a limit, so their witness
+//! may stay away for longer.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,9 +21,11 @@ use crate::cluster::{Crash, Failure, Promise, SimDir};
 
 /// How many election timeouts an old copy may run after its witness is back.
 const DETECTION_TIMEOUTS: u32 = 4;
-/// After this many election timeouts, a copy has stopped waiting, and the late packets of the previous process have arrived.
+/// After this many election timeouts, a copy has stopped waiting, and the late packets of the
+/// previous process have arrived.
 const ISOLATION_TIMEOUTS: u32 = 5;
-/// Beside two seconds for the two writes, how many election timeouts may pass until a peer has stored a counter.
+/// Beside two seconds for the two writes, how many election timeouts may pass until a peer has
+/// stored a counter.
 const STORING_TIMEOUTS: u32 = 4;
 /// The member's marker for discarding its disk as an old copy.
 const REFUSED: &str = "OldCopyRefused";
@@ -36,7 +40,8 @@ pub(super) struct OldCopies {
     late: Option<Meeting>,
     /// The nodes that have moved to a current copy of their files.
     moved: BTreeSet<NodeId>,
-    /// The numbers on the shelf of the copies of an only voter. Such a copy makes a history of its own wherever it runs.
+    /// The numbers on the shelf of the copies of an only voter. Such a copy makes a history of its
+    /// own wherever it runs.
     pub(super) of_only_voter: Vec<usize>,
 }
 
@@ -113,7 +118,8 @@ impl Run<'_> {
         self.healthy().into_iter().filter_map(counter).collect()
     }
 
-    /// These members have stored an entry since they had these counters. So each voter among them soon stores later ones for the rest.
+    /// These members have stored an entry since they had these counters. So each voter among them
+    /// soon stores later ones for the rest.
     pub(super) fn expect_stored_counters(
         &mut self,
         before: &BTreeMap<NodeId, Counter>,
@@ -137,7 +143,8 @@ impl Run<'_> {
         })
     }
 
-    /// Whether a voter has stored a later counter than this one. It must then recognize any copy that was taken before.
+    /// Whether a voter has stored a later counter than this one. It must then recognize any copy
+    /// that was taken before.
     fn has_witnessed(&mut self, voter: NodeId, node: NodeId, (disk, counter): Counter) -> bool {
         let stored = self.cluster.stored_counter(voter, Some(node));
         let is_later = stored.is_some_and(|stored| stored.0 == disk && stored.1 > counter);
@@ -243,7 +250,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The operator repeats this after each start, because a fault may have kept the node from storing the confirmation.
+    /// The operator repeats this after each start, because a fault may have kept the node from
+    /// storing the confirmation.
     pub(super) fn confirm_move(&mut self, node: NodeId) {
         if self.old_copies.moved.contains(&node) {
             self.cluster.admin(node, Admin::ConfirmCopy);
@@ -286,7 +294,8 @@ impl Run<'_> {
         }
     }
 
-    /// No other fault may look like an old copy, and no fault of the swarm may look like a replaced entry.
+    /// No other fault may look like an old copy, and no fault of the swarm may look like a replaced
+    /// entry.
     pub(super) fn check_no_false_alarm(&self, node: NodeId) -> Result<(), Failure> {
         if let Some(error) = self
             .cluster

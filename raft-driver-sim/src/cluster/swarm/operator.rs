@@ -100,8 +100,8 @@ impl Operator {
         voters
     }
 
-    /// Whether the others are a majority, before and after the pending change. With automatic scaling, that must hold whichever extra nodes
-    /// are voters.
+    /// Whether the others are a majority, before and after the pending change. With automatic
+    /// scaling, that must hold whichever extra nodes are voters.
     pub(super) fn can_spare(&self, faulty: &[NodeId]) -> bool {
         if let Some(permanent) = self.permanent {
             let voters = self.voters.iter().filter(|id| faulty.contains(id));

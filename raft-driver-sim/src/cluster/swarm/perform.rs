@@ -249,7 +249,8 @@ impl Run<'_> {
                 {
                     false
                 }
-                // Removing a node id that has never joined changes nothing, and `raft remove` refuses it.
+                // Removing a node id that has never joined changes nothing, and `raft remove`
+                // refuses it.
                 Step::RemoveMember(node)
                     if self.is_extra(node) && !self.disks.contains_key(&node) =>
                 {

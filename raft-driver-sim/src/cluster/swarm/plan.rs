@@ -20,9 +20,11 @@ pub(super) const ENTRY_OVERHEAD: u64 = 200;
 pub(super) const MAX_PENDING_COMMANDS: usize = 3;
 /// By how many requests the queues of a member may together exceed their limits.
 pub(super) const QUEUED_REQUESTS: u64 = 6;
-/// After this many election timeouts of silence, an extra node is removed. It is the minimum, so that faults often cause a removal.
+/// After this many election timeouts of silence, an extra node is removed. It is the minimum, so
+/// that faults often cause a removal.
 const SCALING_TIMEOUTS: u32 = 10;
-/// How many machines are reserved for twins, and for strays. Three strays are a majority of a former site.
+/// How many machines are reserved for twins, and for strays. Three strays are a majority of a
+/// former site.
 pub(super) const TWINS: usize = 2;
 const STRAYS: usize = 3;
 /// The log limit on small disks. Their reserve must hold a few entries and votes.
@@ -34,8 +36,9 @@ const SEND_BUFFER: usize = 104 << 10;
 
 /// Sizes are in bytes. The default is the simplest cluster, which the shrinker aims for.
 ///
-/// A seed chooses 1 to 5 initial members, the election timeout, the bandwidth, and size limits of a few KiB. It also enables any combination
-/// of membership changes, read replicas, self-healing, automatic scaling, small disks or quotas, large writes and a preferred leader.
+/// A seed chooses 1 to 5 initial members, the election timeout, the bandwidth, and size limits of a
+/// few KiB. It also enables any combination of membership changes, read replicas, self-healing,
+/// automatic scaling, small disks or quotas, large writes and a preferred leader.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Plan {
@@ -70,8 +73,9 @@ pub(super) struct Plan {
     /// Whether the operator upgrades the application and rolls it back.
     /// A third of the runs have this.
     pub(super) upgrades: bool,
-    /// In some runs, the new binary renames a field of the state with an alias, and no member may refuse that. In others it drops that
-    /// field, which every member that has stored it must refuse.
+    /// In some runs, the new binary renames a field of the state with an alias, and no member may
+    /// refuse that. In others it drops that field, which every member that has stored it must
+    /// refuse.
     pub(super) release: Release,
     /// The next seven settings need this one.
     pub(super) real_transport: bool,
@@ -111,14 +115,16 @@ pub(super) enum Healing {
     Off,
     /// The nodes begin with empty disks and bootstrap by themselves.
     FromBootstrap,
-    /// The nodes begin without a cluster id, as after running without a log, and get self-healing at a later restart.
+    /// The nodes begin without a cluster id, as after running without a log, and get self-healing
+    /// at a later restart.
     AfterInit,
 }
 
 /// Where the members keep their ledgers.
 ///
-/// At a power cut, a database falls back to a commit since its last sync. It shares the faults of its disk. It refuses progress records
-/// above a packet's size, and some commands have larger results.
+/// At a power cut, a database falls back to a commit since its last sync. It shares the faults of
+/// its disk. It refuses progress records above a packet's size, and some commands have larger
+/// results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum State {
@@ -184,7 +190,8 @@ impl Default for Plan {
 }
 
 impl Plan {
-    /// Draws each feature independently of the others. Only the sizes depend on the disks, which must be able to fill up.
+    /// Draws each feature independently of the others. Only the sizes depend on the disks, which
+    /// must be able to fill up.
     pub(super) fn draw(dice: &mut Dice) -> Plan {
         use Disks::{Ample, Small, TooSmall};
         use Healing::{AfterInit, FromBootstrap};
@@ -285,7 +292,8 @@ impl Plan {
         toml::Table::try_from(self).expect("TOML can hold numbers and strings")
     }
 
-    /// Accepts the ranges that [`draw`](Self::draw) covers, because the bounds of the checks assume them.
+    /// Accepts the ranges that [`draw`](Self::draw) covers, because the bounds of the checks assume
+    /// them.
     pub(super) fn validate(&self) -> Result<(), String> {
         let is_ample = self.disks == Disks::Ample;
         let if_ample = |ample, small| if is_ample { ample } else { small..=small };
@@ -428,7 +436,8 @@ impl Plan {
         (self.log_limit + 2_048) * self.link_in_logs
     }
 
-    /// In bytes per second. QUIC's datagrams do not shrink with the limits of the members, so the real transport needs a minimum.
+    /// In bytes per second. QUIC's datagrams do not shrink with the limits of the members, so the
+    /// real transport needs a minimum.
     pub(super) fn bandwidth(&self) -> u64 {
         let least = if self.real_transport { 64 << 10 } else { 0 };
         self.link().max(least) * 1_000 / self.election_timeout_ms
@@ -439,7 +448,8 @@ impl Plan {
         self.log_limit / self.values_per_log
     }
 
-    /// The disk-space policy assumes entries that are small beside the reserve. A larger one can leave no space for a snapshot.
+    /// The disk-space policy assumes entries that are small beside the reserve. A larger one can
+    /// leave no space for a snapshot.
     pub(super) fn large_write(&self) -> u64 {
         let largest = match self.disks {
             Disks::Ample => 1 << 17,
@@ -457,12 +467,14 @@ impl Plan {
         !self.shares_uplinks && self.large_write() > 0
     }
 
-    /// The bytes per election timeout that the real transport sends to a follower even without entries.
+    /// The bytes per election timeout that the real transport sends to a follower even without
+    /// entries.
     pub(super) fn transport_overhead(&self) -> u64 {
         u64::from(self.real_transport) * u64::from(self.heartbeats_per_timeout) * ROUND_BYTES
     }
 
-    /// The bytes that busy clients write in an election timeout. Every link and disk can carry them.
+    /// The bytes that busy clients write in an election timeout. Every link and disk can carry
+    /// them.
     pub(super) fn rate(&self) -> u64 {
         (self.link() / 2)
             .min(6 * (self.value() + ENTRY_OVERHEAD))
@@ -474,7 +486,8 @@ impl Plan {
         self.keys * (self.value() + 8)
     }
 
-    /// Whether the log between two snapshots evens out the bursts of the load, and heartbeats use only a small part of a link.
+    /// Whether the log between two snapshots evens out the bursts of the load, and heartbeats use
+    /// only a small part of a link.
     pub(super) fn has_even_load(&self) -> bool {
         self.disks == Disks::Ample && self.keys >= 32 && self.rate() >= 4_096
     }

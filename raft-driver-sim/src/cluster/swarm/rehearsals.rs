@@ -1,5 +1,6 @@
-//! Recovers copies at a site that has no contact with the cluster, as a rehearsal with another key does. Their directories go onto the
-//! [shelf](crate::cluster::shelf), from where they reach the cluster's hosts.
+//! Recovers copies at a site that has no contact with the cluster, as a rehearsal with another key
+//! does. Their directories go onto the [shelf](crate::cluster::shelf), from where they reach the
+//! cluster's hosts.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -47,7 +48,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Starts the survivor beside empty nodes with the ids of the other members, and returns the directories of all.
+    /// Starts the survivor beside empty nodes with the ids of the other members, and returns the
+    /// directories of all.
     fn run_rehearsal(
         &self,
         survivor: NodeId,

@@ -1,4 +1,5 @@
-//! The checks with long round trips: a leader that alone is distant is replaced, and a cluster whose links are all slow says so.
+//! The checks with long round trips: a leader that alone is distant is replaced, and a cluster
+//! whose links are all slow says so.
 
 use core::time::Duration;
 
@@ -8,7 +9,8 @@ use super::run::{Phase, Run};
 use super::step::Load;
 use crate::cluster::{Failure, Promise};
 
-/// In percent of the election timeout: with this round trip, a leader is far more distant than the others in every plan.
+/// In percent of the election timeout: with this round trip, a leader is far more distant than the
+/// others in every plan.
 pub(super) const DISTANT_PERCENT: u32 = 50;
 /// From this one on, no plan has a working lease.
 pub(super) const LEASELESS_PERCENT: u32 = 70;

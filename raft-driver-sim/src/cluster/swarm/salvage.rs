@@ -1,4 +1,5 @@
-//! All data directories are lost, and a new cluster is bootstrapped from one database. That ends the run.
+//! All data directories are lost, and a new cluster is bootstrapped from one database. That ends
+//! the run.
 
 use core::time::Duration;
 

@@ -1,7 +1,9 @@
-//! Automatic scaling: an orchestrator starts and stops spare machines, and tells the cluster nothing.
+//! Automatic scaling: an orchestrator starts and stops spare machines, and tells the cluster
+//! nothing.
 //!
-//! The other checks treat a running extra node like any voter. But the leader may remove it after any fault, so no majority may depend on
-//! it: see [`Operator::can_spare`](super::operator::Operator::can_spare).
+//! The other checks treat a running extra node like any voter. But the leader may remove it after
+//! any fault, so no majority may depend on it: see
+//! [`Operator::can_spare`](super::operator::Operator::can_spare).
 
 use raft_core::NodeId;
 
@@ -45,7 +47,8 @@ impl Run<'_> {
         self.plan.real_transport && !self.plan.has_names && self.may_scale_up(node) && has_left
     }
 
-    /// The operator corrects the peer lists that name the node. The other members must learn its address from the node itself.
+    /// The operator corrects the peer lists that name the node. The other members must learn its
+    /// address from the node itself.
     pub(super) fn scale_up_elsewhere(&mut self, node: NodeId) {
         self.scale_up(node);
         self.move_host(node, u64::MAX);
@@ -75,8 +78,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The extra nodes are never a majority of the voters, except for the survivor of a recovery. A node that the operator has removed
-    /// never joins.
+    /// The extra nodes are never a majority of the voters, except for the survivor of a recovery. A
+    /// node that the operator has removed never joins.
     pub(super) fn check_scaling(&self, node: NodeId) -> Result<(), Failure> {
         let member = self.cluster.member(node).filter(|_| self.plan.scales);
         let Some(state) = member.map(|running| running.member().state()) else {

@@ -15,7 +15,8 @@
 //! initial_members = 5
 //! ```
 //!
-//! An `expect` step first ends all faults except those marked `stays`. `syntax.rs` lists the steps. The format may change between releases.
+//! An `expect` step first ends all faults except those marked `stays`. `syntax.rs` lists the steps.
+//! The format may change between releases.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,22 +1,24 @@
 //! Shortens a failing run: fewer steps, a simpler cluster, less waiting.
 //!
-//! Removing a step shifts all later timing, which can hide a race even though the step was irrelevant. So when no step can be removed, the
-//! search tries again with other seeds.
+//! Removing a step shifts all later timing, which can hide a race even though the step was
+//! irrelevant. So when no step can be removed, the search tries again with other seeds.
 
 use super::plan::Plan;
 use super::script::Script;
 use super::step::{Check, Load, Step};
 use crate::cluster::Failure;
 
-/// The work that the search may spend, in turns of members. This takes a few minutes in a release build, longest on the real transport.
-/// Simulated time is no measure, because an election timeout costs a hundred times as much in one run as in another.
+/// The work that the search may spend, in turns of members. This takes a few minutes in a release
+/// build, longest on the real transport. Simulated time is no measure, because an election timeout
+/// costs a hundred times as much in one run as in another.
 pub(super) const BUDGET: u64 = 15_000_000;
 /// What starting a run costs, in the same unit.
 const COST_OF_RUN: u64 = 200;
 /// How many other seeds a candidate gets in the second round.
 const OTHER_SEEDS: u64 = 6;
 
-/// `failure` is the failure of `script`. Returns the text of the shortest script with a similar failure that the budget has found.
+/// `failure` is the failure of `script`. Returns the text of the shortest script with a similar
+/// failure that the budget has found.
 pub(super) fn shrink(script: Script, failure: Failure, budget: u64) -> String {
     let mut search = Search {
         best: script,
@@ -55,7 +57,8 @@ struct Search {
 }
 
 impl Search {
-    /// Runs a changed script, and keeps it if it fails in the same way. Steps that were skipped or never reached are dropped.
+    /// Runs a changed script, and keeps it if it fails in the same way. Steps that were skipped or
+    /// never reached are dropped.
     fn keeps(&mut self, change: impl FnOnce(&mut Script)) -> bool {
         if self.budget == 0 {
             return false;

@@ -1,4 +1,5 @@
-//! The checks with slow machines: a cluster keeps working if all disks are slow, and replaces a leader that alone is slow.
+//! The checks with slow machines: a cluster keeps working if all disks are slow, and replaces a
+//! leader that alone is slow.
 
 use core::time::Duration;
 
@@ -11,17 +12,20 @@ use super::step::{Load, Slowness, Syncs};
 use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Crash, Failure, Promise, Write};
 
-/// The slowest sync with which a cluster must make progress, in percent of the election timeout. By default, this is 2 s.
+/// The slowest sync with which a cluster must make progress, in percent of the election timeout. By
+/// default, this is 2 s.
 pub(super) const MAX_SYNC_PERCENT: u32 = 400;
-/// On slow disks, a response may take this many election timeouts and this many syncs. The segments of the swarm are so small that
-/// most writes create one, which takes several syncs.
+/// On slow disks, a response may take this many election timeouts and this many syncs. The segments
+/// of the swarm are so small that most writes create one, which takes several syncs.
 const RESPONSE_TIMEOUTS: u32 = 20;
 const RESPONSE_SYNCS: u32 = 80;
-/// Under overload a command also waits for one request of each other member. That time covers this many members.
+/// Under overload a command also waits for one request of each other member. That time covers this
+/// many members.
 const MEMBERS_PER_LIMIT: usize = 5;
 /// A slow leader may delay commands for this many election timeouts. By default, this is 10 s.
 const SLOW_LEADER_TIMEOUTS: u32 = 20;
-/// A stuttering disk stalls for this share of each period. A longer stall would end the leadership by itself.
+/// A stuttering disk stalls for this share of each period. A longer stall would end the leadership
+/// by itself.
 const STUTTER_PERCENT: u32 = 80;
 const STUTTER_PERIOD_TIMEOUTS: u32 = 2;
 /// A leader waits longer before its next transfer, unless it has been healthy for this long.
@@ -101,8 +105,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The load may exceed what these disks can store, but the leader takes commands from every member. One that the majority does not
-    /// need may fall behind, and then gets its results late.
+    /// The load may exceed what these disks can store, but the leader takes commands from every
+    /// member. One that the majority does not need may fall behind, and then gets its results late.
     fn expect_fair_shares(&mut self, limit: Duration) -> Result<(), Failure> {
         let oldest = |run: &mut Self, node| run.clients.oldest_unapplied(&run.cluster, node);
         let nodes = self.healthy().into_iter();
@@ -130,8 +134,9 @@ impl Run<'_> {
         healthy.map(|id| self.cluster.counts(id).snapshots).sum()
     }
 
-    /// Lets time pass until nothing is `missing`. The limit begins anew while the slowest member works off the earlier entries. It
-    /// doubles if a member needs a snapshot, which takes dozens of syncs.
+    /// Lets time pass until nothing is `missing`. The limit begins anew while the slowest member
+    /// works off the earlier entries. It doubles if a member needs a snapshot, which takes dozens
+    /// of syncs.
     fn pass_until(
         &mut self,
         limit: Duration,
@@ -178,7 +183,8 @@ impl Run<'_> {
         member.is_some_and(|running| running.member().settings().keep_slow_leader)
     }
 
-    /// Gives the leader a past in which each follower has lagged for a moment. That must not count against them for ever.
+    /// Gives the leader a past in which each follower has lagged for a moment. That must not count
+    /// against them for ever.
     fn let_followers_lag(&mut self) -> Result<(), Failure> {
         let mut followers = self.healthy();
         followers.retain(|id| Some(*id) != self.leader());
@@ -307,8 +313,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// A normal command needs four trips over the network and a few jobs, and two links carry it. That is less than the shortest
-    /// sync of a slow leader.
+    /// A normal command needs four trips over the network and a few jobs, and two links carry it.
+    /// That is less than the shortest sync of a slow leader.
     fn expect_fast_commands(&mut self, client: NodeId) -> Result<(), Failure> {
         let transmission =
             Duration::from_secs_f64(4.0 * ENTRY_OVERHEAD as f64 / self.plan.bandwidth() as f64);

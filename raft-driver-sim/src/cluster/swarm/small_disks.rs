@@ -1,4 +1,5 @@
-//! Disks that the state outgrows: what the operator does when they block the cluster, and a write that fits on none of them.
+//! Disks that the state outgrows: what the operator does when they block the cluster, and a write
+//! that fits on none of them.
 
 use std::time::Duration;
 
@@ -13,14 +14,16 @@ use super::step::Load;
 use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Failure, Promise, Write};
 
-/// The time in which a write that fits nowhere must end, in election timeouts. It is retried on each voter, with growing pauses.
+/// The time in which a write that fits nowhere must end, in election timeouts. It is retried on
+/// each voter, with growing pauses.
 const OVERSIZED_TIMEOUTS: u32 = 500;
 /// The time in which a member notices that its free space has changed.
 pub(super) const MEASURE_TIME: Duration = Duration::from_secs(2);
 
 impl Run<'_> {
-    /// A replacement disk that cannot hold the state never becomes a voter, so the operator deletes data. That needs a majority, which may
-    /// wait for an export. If full disks and lost ones together leave none, no protocol can commit, and only larger disks help.
+    /// A replacement disk that cannot hold the state never becomes a voter, so the operator deletes
+    /// data. That needs a majority, which may wait for an export. If full disks and lost ones
+    /// together leave none, no protocol can commit, and only larger disks help.
     pub(super) fn make_space(&mut self, has_tried_deleting: bool) -> Result<(), Failure> {
         let is_stuck = has_tried_deleting && !self.has_majority_with_space();
         for node in self.operator.members() {
@@ -58,7 +61,8 @@ impl Run<'_> {
             })
     }
 
-    /// A member keeps the files that lack its cluster id, because they may be the only copy. A small disk has no space for them.
+    /// A member keeps the files that lack its cluster id, because they may be the only copy. A
+    /// small disk has no space for them.
     pub(super) fn delete_files_aside(&self, node: NodeId) {
         let disk = self.cluster.disk(node);
         let mut files = disk.files("aside/");
@@ -73,7 +77,8 @@ impl Run<'_> {
         }
     }
 
-    /// Gives the enlarged disks their former size, once the data is deleted and they have freed its space.
+    /// Gives the enlarged disks their former size, once the data is deleted and they have freed its
+    /// space.
     pub(super) fn shrink_enlarged_disks(&self) {
         let members = self.operator.members();
         let is_empty = |id: &NodeId| self.applied(*id).0 > 0 && self.state_size(*id) == 0;
@@ -156,7 +161,8 @@ impl Run<'_> {
         {
             return Ok(());
         }
-        // A disk may just have shrunk. A leader that has not measured it yet would accept the write.
+        // A disk may just have shrunk. A leader that has not measured it yet would accept the
+        // write.
         self.pass(MEASURE_TIME)?;
         let tenure = self.tenure();
         let size = self.plan.capacity(node);
@@ -169,7 +175,8 @@ impl Run<'_> {
         })?;
         self.expect_responses()?;
         self.oversized_write = 0;
-        // Each voter tries once whether another has more space, and the preferred one takes the leadership back.
+        // Each voter tries once whether another has more space, and the preferred one takes the
+        // leadership back.
         let transfers = self.operator.voters.len() * (1 + usize::from(self.plan.prefers_node_0));
         self.expect_no_election(&tenure, transfers, "too many after an oversized write")
     }

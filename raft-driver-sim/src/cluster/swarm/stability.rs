@@ -77,8 +77,9 @@ impl Run<'_> {
         }
     }
 
-    /// Neither load, nor a large write, nor idleness, nor a slow follower causes an election. On the real transport, which has the queues
-    /// of a real network, they do not interrupt the lease either.
+    /// Neither load, nor a large write, nor idleness, nor a slow follower causes an election. On
+    /// the real transport, which has the queues of a real network, they do not interrupt the lease
+    /// either.
     pub(super) fn expect_stable_leader(
         &mut self,
         load: Load,
@@ -125,7 +126,8 @@ impl Run<'_> {
         self.expect_responses()
     }
 
-    /// The proxy of the leader, or those of all machines, are down for up to a quarter of the lease.
+    /// The proxy of the leader, or those of all machines, are down for up to a quarter of the
+    /// lease.
     fn restart_proxies(&mut self, leader: NodeId) -> Result<(), Failure> {
         let lease = self.cluster.host(leader).settings.config.lease();
         let time = self.dice.up_to(lease.unwrap_or_default() / 4);
@@ -147,7 +149,8 @@ impl Run<'_> {
         self.pass(2 * self.plan.timeout())
     }
 
-    /// Lets the clients write, while the slow members return over links that carry this percentage of the load.
+    /// Lets the clients write, while the slow members return over links that carry this percentage
+    /// of the load.
     fn run_under_load(&mut self, load: Load, periods: u32, percent: u32) -> Result<(), Failure> {
         self.set_load(load);
         let slow = self.minority.slow.clone();

@@ -1,13 +1,16 @@
 //! Tells a stall that an operator can end from one that is a bug.
 //!
-//! On disks that are nearly full, a cluster can reach states in which nothing fits. A rule for each of them would cost more than it is
-//! worth, provided that the status names the full disk and that more space ends the stall. So such a stall is only counted.
+//! On disks that are nearly full, a cluster can reach states in which nothing fits. A rule for each
+//! of them would cost more than it is worth, provided that the status names the full disk and that
+//! more space ends the stall. So such a stall is only counted.
 //!
-//! If a deadline passes while a healthy member reports a full disk, and the simulated disk agrees, the swarm enlarges all disks, and waits
-//! once more. A disk also counts as full if it has no space for an export that the majority needs, or for its own admission. If the cluster then continues, the run
-//! counts a *stall* and goes on, because the status has named a remedy that works. Any other missed deadline is a failure. A campaign fails
-//! if it counts more than two stalls per 1,000 runs, rounded up, and the report names their seeds. The scripts in the default tests may
-//! count none.
+//! If a deadline passes while a healthy member reports a full disk, and the simulated disk agrees,
+//! the swarm enlarges all disks, and waits once more. A disk also counts as full if it has no space
+//! for an export that the majority needs, or for its own admission. If the cluster then continues,
+//! the run counts a *stall* and goes on, because the status has named a remedy that works. Any
+//! other missed deadline is a failure. A campaign fails if it counts more than two stalls per 1,000
+//! runs, rounded up, and the report names their seeds. The scripts in the default tests may count
+//! none.
 
 use raft_core::NodeId;
 use raft_replica::member::Cause;
@@ -50,8 +53,9 @@ impl Run<'_> {
         }
     }
 
-    /// A deadline has passed. If a member reports a disk that is full, or too full for an export that the majority needs, and that is true,
-    /// this enlarges all disks, and the caller waits once more.
+    /// A deadline has passed. If a member reports a disk that is full, or too full for an export
+    /// that the majority needs, and that is true, this enlarges all disks, and the caller waits
+    /// once more.
     pub(super) fn enlarge_disks_or_fail(&mut self, mut failure: Failure) -> Result<(), Failure> {
         if self.stalls.is_pending {
             failure.explanation += ", although the disks were enlarged";
@@ -87,7 +91,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Whether a node says that it needs space to be admitted, and its old files leave too little for an export and the database.
+    /// Whether a node says that it needs space to be admitted, and its old files leave too little
+    /// for an export and the database.
     fn is_too_small_to_rejoin(&self, node: NodeId) -> bool {
         let reason = self.log_status(node).waits_for;
         let members = self.operator.members().into_iter();

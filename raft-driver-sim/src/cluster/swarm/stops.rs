@@ -1,5 +1,5 @@
-//! The invariants of an orderly stop: it leaves no command in doubt before its time limit, it lets a program save its progress, and it
-//! ends.
+//! The invariants of an orderly stop: it leaves no command in doubt before its time limit, it lets
+//! a program save its progress, and it ends.
 
 use core::time::Duration;
 
@@ -18,7 +18,8 @@ const DRAIN_TIMEOUTS: u32 = 10;
 /// How many election timeouts the whole stop may take, including slow jobs that have already begun.
 const EXIT_TIMEOUTS: u32 = 6 * DRAIN_TIMEOUTS;
 
-/// In this many election timeouts, handshakes tell all voters of the leader's program, even if some are lost.
+/// In this many election timeouts, handshakes tell all voters of the leader's program, even if some
+/// are lost.
 const ANNOUNCE_TIMEOUTS: u32 = 12;
 /// How many election timeouts a program takes to stop at most.
 const PROGRAM_TIMEOUTS: u32 = 6;
@@ -32,7 +33,8 @@ pub(super) struct Stop {
 }
 
 impl Stop {
-    /// Shuts a member down, or aborts it if there is no `work`. `latest` holds the node's latest request.
+    /// Shuts a member down, or aborts it if there is no `work`. `latest` holds the node's latest
+    /// request.
     pub(super) fn request<S: Storage>(
         latest: &mut Option<Stop>,
         cluster: &mut Cluster<'_, S>,

@@ -1,10 +1,11 @@
 //! Checks that the cluster's time never runs ahead.
 //!
-//! An entry gets its time after its command was submitted, and before it is applied. So from the submission of one command to the
-//! application of any later entry, cluster time must not advance by more than the fastest clock does.
+//! An entry gets its time after its command was submitted, and before it is applied. So from the
+//! submission of one command to the application of any later entry, cluster time must not advance
+//! by more than the fastest clock does.
 //!
-//! Members apply entries in batches, which would hide a jump within one. So each entry is checked in the same way, from the last
-//! moment at which its leader did not have it.
+//! Members apply entries in batches, which would hide a jump within one. So each entry is checked
+//! in the same way, from the last moment at which its leader did not have it.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -64,7 +65,8 @@ impl Lead {
             self.log_ends
                 .insert((state.current_term(), node, state.last_log().index), now);
         }
-        // The commit index would not do, because an only voter raises it before the entry is synced.
+        // The commit index would not do, because an only voter raises it before the entry is
+        // synced.
         for index in (self.checked.0 + 1..=machine.applied().0).map(LogIndex) {
             let Some(stamped) = member.stamped_time(index) else {
                 break;

@@ -1,6 +1,8 @@
-//! Takes a verdict at its word: if any member says that the cluster tolerates N failures, N voters are stopped, and the rest must commit.
+//! Takes a verdict at its word: if any member says that the cluster tolerates N failures, N voters
+//! are stopped, and the rest must commit.
 //!
-//! All other faults stay as they are. A command first gives each disk a reason to show its fault, and the members get some time to notice.
+//! All other faults stay as they are. A command first gives each disk a reason to show its fault,
+//! and the members get some time to notice.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,12 +16,14 @@ use super::step::{Check, Load, Trial};
 use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Crash, Failure, Promise, Write};
 
-/// After this many election timeouts, a verdict must reflect a fault. The slowest signs are missing handshakes, after 12, and a stuck state
-/// machine beside slow commits, after 15.
+/// After this many election timeouts, a verdict must reflect a fault. The slowest signs are missing
+/// handshakes, after 12, and a stuck state machine beside slow commits, after 15.
 const NOTICE_TIMEOUTS: u32 = 16;
-/// How long the rest may take to commit. Each of their syncs may take 4 election timeouts, and a quarter of their datagrams may be lost.
+/// How long the rest may take to commit. Each of their syncs may take 4 election timeouts, and a
+/// quarter of their datagrams may be lost.
 const COMMIT_TIMEOUTS: u32 = 300;
-/// Commands in this many election timeouts after the stop do not count, because a new leader has yet to learn which disks are full.
+/// Commands in this many election timeouts after the stop do not count, because a new leader has
+/// yet to learn which disks are full.
 const STEADY_TIMEOUTS: u32 = 12;
 /// After this many election timeouts the clients give up, and send new commands.
 const PATIENCE_TIMEOUTS: u32 = 30;
@@ -174,7 +178,8 @@ impl Run<'_> {
         self.running().into_iter().map(of).collect()
     }
 
-    /// Whether a machine has since exited, given up its disk, run out of space, or begun to send packets that are too large.
+    /// Whether a machine has since exited, given up its disk, run out of space, or begun to send
+    /// packets that are too large.
     fn is_struck_since(&self, before: &Signs) -> bool {
         let signs = self.signs();
         before.iter().any(|(id, then)| {
@@ -186,12 +191,14 @@ impl Run<'_> {
         })
     }
 
-    /// Sends a command through each member that has none pending. Those that have waited for long are abandoned first.
+    /// Sends a command through each member that has none pending. Those that have waited for long
+    /// are abandoned first.
     fn send_commands(&mut self, timeouts: u32) -> Result<(), Failure> {
         if timeouts.is_multiple_of(PATIENCE_TIMEOUTS) {
             self.forget_commands()?;
         }
-        // A clone may have taken a member's place, and the other members may refuse their clients because of a wrong state.
+        // A clone may have taken a member's place, and the other members may refuse their clients
+        // because of a wrong state.
         let members = self.operator.members();
         let is_clone = |machine: &NodeId| {
             !members.contains(machine) && members.contains(&self.node_id_of(*machine))
@@ -205,8 +212,9 @@ impl Run<'_> {
         self.pass(self.plan.timeout())
     }
 
-    /// No command writes the state file, so no verdict can know that only its lane hangs. Such a fault spreads to the file `disk`, which
-    /// is replaced in the same way and in the same directory.
+    /// No command writes the state file, so no verdict can know that only its lane hangs. Such a
+    /// fault spreads to the file `disk`, which is replaced in the same way and in the same
+    /// directory.
     fn expose_hung_votes(&mut self) {
         for machine in self.cluster.node_ids() {
             if self.cluster.host(machine).stalled[Lane::State as usize] {

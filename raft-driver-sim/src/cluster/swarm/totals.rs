@@ -23,14 +23,16 @@ pub struct Totals {
     pub changes: u64,
     /// The voters whose disk had been replaced after a fault phase.
     pub healed: u64,
-    /// The missed deadlines at which a member reported a full disk, and which were met after the disks were enlarged.
+    /// The missed deadlines at which a member reported a full disk, and which were met after the
+    /// disks were enlarged.
     pub stalls: u64,
     /// The faults, by kind.
     pub faults: BTreeMap<String, u64>,
-    /// For each marked rare branch of the member, how many runs have taken it. Empty for the key/value store. The names may change
-    /// in any release.
+    /// For each marked rare branch of the member, how many runs have taken it. Empty for the
+    /// key/value store. The names may change in any release.
     pub markers: BTreeMap<&'static str, u64>,
-    /// How often a check has accepted what it would otherwise report, by cause. The names may change in any release.
+    /// How often a check has accepted what it would otherwise report, by cause. The names may
+    /// change in any release.
     pub exemptions: BTreeMap<&'static str, u64>,
     /// The simulated time for which each invariant was checked. Empty for the key/value store.
     pub checked: BTreeMap<Promise, Duration>,

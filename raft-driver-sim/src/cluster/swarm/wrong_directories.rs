@@ -1,8 +1,9 @@
 //! Attaches any data directory that the run has ever had to any one host.
 //!
-//! No other member may exit or give up its disk because of it, and a connected majority of the others keeps committing. The host runs with
-//! its own settings, and gets its own directory back afterwards. Only three kinds of directories are not started, because the members
-//! cannot tell them from real ones. `raft-driver-mio/docs/reference/troubleshooting.md` lists them.
+//! No other member may exit or give up its disk because of it, and a connected majority of the
+//! others keeps committing. The host runs with its own settings, and gets its own directory back
+//! afterwards. Only three kinds of directories are not started, because the members cannot tell
+//! them from real ones. `raft-driver-mio/docs/reference/troubleshooting.md` lists them.
 
 use raft_core::NodeId;
 use raft_replica::files::has_seen_later_disk;
@@ -14,9 +15,11 @@ use crate::cluster::exemptions::Exemption;
 use crate::cluster::placement::Placement;
 use crate::cluster::{Crash, Failure, Promise, SimDir};
 
-/// Within this many election timeouts, the copy of an only voter has elected itself and committed an entry.
+/// Within this many election timeouts, the copy of an only voter has elected itself and committed
+/// an entry.
 const ISOLATION_TIMEOUTS: u32 = 4;
-/// Within this many election timeouts, the members have heard the host, and its last packets have arrived.
+/// Within this many election timeouts, the members have heard the host, and its last packets have
+/// arrived.
 const CONTACT_TIMEOUTS: u32 = 4;
 
 /// The directory that a host has at the moment.
@@ -39,7 +42,8 @@ impl Run<'_> {
         ids.all(|id| id == Some(first)).then_some(first)
     }
 
-    /// A host that a second machine stands in for, or that some nodes look for elsewhere, is a case of [`hosts`](super::hosts).
+    /// A host that a second machine stands in for, or that some nodes look for elsewhere, is a case
+    /// of [`hosts`](super::hosts).
     pub(super) fn may_attach(&self, node: NodeId, number: u64) -> bool {
         let operator = &self.operator;
         let is_host = if operator.removed.contains(&node) {
@@ -92,7 +96,8 @@ impl Run<'_> {
         host.settings.start = starts;
         self.phase = Phase::Faults;
         self.minority = Default::default();
-        // A removed node may have run on a copy that was as recent as its own directory, which is then the old one.
+        // A removed node may have run on a copy that was as recent as its own directory, which is
+        // then the old one.
         if self.operator.removed.contains(&node) {
             self.dispose_of_removed(node);
         } else {
@@ -101,7 +106,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Why the members could not tell the directory with which this process has started from a real one.
+    /// Why the members could not tell the directory with which this process has started from a real
+    /// one.
     fn excuse_of_directory(
         &self,
         node: NodeId,
@@ -150,7 +156,8 @@ impl Run<'_> {
             && member.is_some_and(|member| member.is_former_member(node))
     }
 
-    /// Lets the host run, often alone at first, and restarts another member beside it. The faults of the others continue.
+    /// Lets the host run, often alone at first, and restarts another member beside it. The faults
+    /// of the others continue.
     fn run_beside(&mut self, node: NodeId) -> Result<(), Failure> {
         let timeout = self.plan.timeout();
         let mut others = self.operator.established();
@@ -224,7 +231,8 @@ impl Run<'_> {
         self.expect_responses()
     }
 
-    /// A directory that the cluster has admitted as a new disk is not a wrong one any more, so the operator stops it.
+    /// A directory that the cluster has admitted as a new disk is not a wrong one any more, so the
+    /// operator stops it.
     pub(super) fn stop_healed_directory(&mut self, node: NodeId) {
         let (Some(attached), Some(member)) = (&self.attached, self.cluster.member(node)) else {
             return;

@@ -8,14 +8,16 @@ use crate::time::Time;
 
 /// The headers of IP and UDP, in bytes.
 const HEADER_BYTES: usize = 28;
-/// Larger datagrams pass only separate links of at least this many bytes per second. On a thin link, one would fill the router's queue.
+/// Larger datagrams pass only separate links of at least this many bytes per second. On a thin
+/// link, one would fill the router's queue.
 const MTU: usize = 1_500;
 const JUMBO_BANDWIDTH: u64 = 1_250_000;
-/// A router drops a datagram that would wait for longer than this many election timeouts, or this fraction of one.
+/// A router drops a datagram that would wait for longer than this many election timeouts, or this
+/// fraction of one.
 const DEEP_QUEUE_TIMEOUTS: u32 = 2;
 const SHORT_QUEUES_PER_TIMEOUT: u32 = 8;
-/// On a thin link, a short queue still holds the smallest congestion window, up to half an election timeout. No sender could fill a link
-/// that drops a packet of every burst.
+/// On a thin link, a short queue still holds the smallest congestion window, up to half an election
+/// timeout. No sender could fill a link that drops a packet of every burst.
 const MIN_QUEUE_BYTES: usize = 3 * MTU;
 
 pub(super) struct Links {
@@ -42,7 +44,8 @@ impl Links {
         }
     }
 
-    /// Queues a datagram, and returns when it leaves the queue. A link that a fault has slowed down is the bottleneck of its path.
+    /// Queues a datagram, and returns when it leaves the queue. A link that a fault has slowed down
+    /// is the bottleneck of its path.
     fn departure(&mut self, wires: &Wires, from: usize, to: usize, bytes: usize) -> Option<Time> {
         let timeout = self.setup.options.election_timeout;
         let (free_at, max_wait, takes) = match self.setup.uplinks {
@@ -86,7 +89,8 @@ impl Links {
         self.arrivals_within(wires, (from, to), bytes, Duration::MAX)
     }
 
-    /// When a segment of TCP arrives. Its sender cannot tell a straggler from a loss, so a `retransmission` overtakes it.
+    /// When a segment of TCP arrives. Its sender cannot tell a straggler from a loss, so a
+    /// `retransmission` overtakes it.
     pub(super) fn segment_arrival(
         &mut self,
         wires: &mut Wires,

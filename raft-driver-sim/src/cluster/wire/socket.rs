@@ -1,7 +1,8 @@
 //! The send buffer of a host's socket, which all its peers share.
 //!
-//! A datagram normally leaves the buffer at once. But if nobody has its destination address, Linux holds it while it asks for that
-//! neighbour with ARP, and enough of these block the socket for all destinations.
+//! A datagram normally leaves the buffer at once. But if nobody has its destination address, Linux
+//! holds it while it asks for that neighbour with ARP, and enough of these block the socket for all
+//! destinations.
 
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -18,7 +19,8 @@ const DATAGRAM_COST: usize = 704;
 const NEIGHBOUR_BYTES: usize = 212_992;
 /// After this time without a response to ARP, the neighbour's queue is dropped.
 const ARP_TIMEOUT: Duration = Duration::from_secs(3);
-/// For how long the address of a neighbour that has disappeared stays cached. Its datagrams are lost on the wire meanwhile.
+/// For how long the address of a neighbour that has disappeared stays cached. Its datagrams are
+/// lost on the wire meanwhile.
 const CACHE_TIME: Duration = Duration::from_secs(15);
 
 pub(super) struct SendBuffer {
@@ -82,7 +84,8 @@ impl SendBuffer {
 /// The sink of one flush.
 pub(super) struct Socket<'a> {
     pub(super) now: Time,
-    /// `None` if the hosts are not neighbours, so that a router absorbs the datagrams for an absent one.
+    /// `None` if the hosts are not neighbours, so that a router absorbs the datagrams for an absent
+    /// one.
     pub(super) buffer: Option<&'a mut SendBuffer>,
     pub(super) is_present: &'a dyn Fn(SocketAddr) -> bool,
     pub(super) sent: &'a mut Vec<(SocketAddr, Vec<u8>)>,

@@ -1,5 +1,5 @@
-//! TCP connections on the simulated links. They keep the order and lose nothing: a lost segment stalls its direction, with a backoff as in
-//! the kernel, and a connection ends only by a reset.
+//! TCP connections on the simulated links. They keep the order and lose nothing: a lost segment
+//! stalls its direction, with a backoff as in the kernel, and a connection ends only by a reset.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -16,7 +16,8 @@ use crate::time::Time;
 
 const SEGMENT: usize = 1_448;
 const SEND_BUFFER: usize = 64 << 10;
-/// The first retransmission follows after this fraction of an election timeout. The delay doubles at most this often.
+/// The first retransmission follows after this fraction of an election timeout. The delay doubles
+/// at most this often.
 const RETRANSMISSIONS_PER_TIMEOUT: u32 = 64;
 const MAX_BACKOFFS: u32 = 9;
 const OPENER: usize = 0;
@@ -150,7 +151,8 @@ impl Connections {
         }
     }
 
-    /// A process gives up its side. If that is not `announced`, the other side learns of it only by sending to a running machine.
+    /// A process gives up its side. If that is not `announced`, the other side learns of it only by
+    /// sending to a running machine.
     fn release(&mut self, side: Side, is_announced: bool) {
         let Some(half) = self.half(side) else { return };
         half.is_held = false;
@@ -268,7 +270,8 @@ impl Connections {
             let Some(arrival) = arrival else {
                 let backoff = 1 << half.losses.min(MAX_BACKOFFS);
                 let wait = self.timeout * backoff / RETRANSMISSIONS_PER_TIMEOUT;
-                // A bulk sender halves its window. Otherwise it would keep the queue full, and starve every other connection.
+                // A bulk sender halves its window. Otherwise it would keep the queue full, and
+                // starve every other connection.
                 let bulk = path.filter(|_| length == SEGMENT);
                 let queued = bulk.map_or(Duration::ZERO, |path| links.queued(wires.now, path));
                 let due = wires.now + wait.max(queued / 2);
@@ -293,7 +296,8 @@ impl Connections {
         self.agenda.due()
     }
 
-    /// Handles the events that are due. `listens` says whether a machine accepts connections, or is `None` if it is switched off.
+    /// Handles the events that are due. `listens` says whether a machine accepts connections, or is
+    /// `None` if it is switched off.
     pub(super) fn advance(
         &mut self,
         wires: &mut Wires,

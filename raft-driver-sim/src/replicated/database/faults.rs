@@ -1,6 +1,8 @@
-//! The faults of a cluster that only a database gets: an import while its member runs, and batches that find no space.
+//! The faults of a cluster that only a database gets: an import while its member runs, and batches
+//! that find no space.
 //!
-//! Crashes alone cause neither. They open the database again, which hides whatever it keeps in memory across an import or a rollback.
+//! Crashes alone cause neither. They open the database again, which hides whatever it keeps in
+//! memory across an import or a rollback.
 
 use core::cell::Cell;
 use core::time::Duration;
@@ -16,9 +18,11 @@ use crate::random::{Chance, Random};
 use crate::replicated::clusters::crash_or_disconnect;
 use crate::replicated::recorded::Recorded;
 
-/// This member applies commands, and is then cut off until the others have deleted the entries that it needs.
+/// This member applies commands, and is then cut off until the others have deleted the entries that
+/// it needs.
 const IMPORTER: NodeId = NodeId(0);
-/// The turns of those steps. The others get the time to elect a leader and to compact, and the importer to apply further commands.
+/// The turns of those steps. The others get the time to elect a leader and to compact, and the
+/// importer to apply further commands.
 const ISOLATE: u32 = 25;
 const COMPACT: u32 = 50;
 const REUNITE: u32 = 70;
@@ -57,7 +61,8 @@ enum Step {
     Commit,
 }
 
-/// A database that reports a full disk once when it is told to. It accepts no command as a deletion, so that none displaces another.
+/// A database that reports a full disk once when it is told to. It accepts no command as a
+/// deletion, so that none displaces another.
 pub(super) struct Faulty<D> {
     pub(super) database: D,
     fails: Cell<Option<Step>>,

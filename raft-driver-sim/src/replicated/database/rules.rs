@@ -1,7 +1,8 @@
 //! Tries each rule of [`Database`] without a cluster.
 //!
-//! One database runs a few batches undisturbed. Each rule runs them again with one disturbance, and must get the same results and
-//! contents. It goes on after the disturbance, because a stale cache or a forgotten write shows only in later batches.
+//! One database runs a few batches undisturbed. Each rule runs them again with one disturbance, and
+//! must get the same results and contents. It goes on after the disturbance, because a stale cache
+//! or a forgotten write shows only in later batches.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -73,7 +74,8 @@ fn apply<D: Database>(database: &mut D, commands: &[(D::Command, At)]) -> io::Re
     commands.iter().map(apply).collect()
 }
 
-/// Commits the batch with this number. Each one changes a record, adds one, deletes one and leaves one alone.
+/// Commits the batch with this number. Each one changes a record, adds one, deletes one and leaves
+/// one alone.
 fn commit(database: &mut impl Database, number: u64) -> io::Result<()> {
     let record = vec![number as u8, 0, 255];
     let mut progress = Progress::from([(0, record.clone()), (number, record)]);

@@ -1,4 +1,5 @@
-//! The streams that exports and imports get. Like a member's, they may move fewer bytes than were asked for, and they may fail.
+//! The streams that exports and imports get. Like a member's, they may move fewer bytes than were
+//! asked for, and they may fail.
 
 use std::io::{self, Read, Write};
 

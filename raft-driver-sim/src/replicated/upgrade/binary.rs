@@ -14,7 +14,8 @@ use crate::replicated::sequence::{Step, apply, load};
 use crate::replicated::workload::{Clock, next_command};
 use crate::replicated::{Check, Coverage, attempt, refused, written};
 
-/// A client that was idle for this long opens another session, because an expired one would lose its command.
+/// A client that was idle for this long opens another session, because an expired one would lose
+/// its command.
 const SESSION_RENEWAL: Duration = Duration::from_mins(30);
 /// How many commands are tried as the first one after the activation.
 const FIRST_COMMANDS: u64 = 20;
@@ -31,7 +32,8 @@ pub(super) trait Binary<P> {
     fn decode_result(&self, bytes: &[u8]) -> Option<Shape>;
     /// Whether this binary decodes a command.
     fn decodes(&self, command: &[u8]) -> bool;
-    /// A new field that differs between the initial state and the old binary's, and that no migration sets.
+    /// A new field that differs between the initial state and the old binary's, and that no
+    /// migration sets.
     fn lost_initial_value(&self, old_export: &[u8], old: &Shape) -> Option<Difference>;
 }
 
@@ -66,7 +68,8 @@ pub(super) trait Process: State {
     fn begin_history(&mut self) -> Result<(), String>;
     /// From now on, time almost stands still, and commands that shrink the state are avoided.
     fn favour_growth(&mut self);
-    /// Draws a command, or takes that of the alarm. It is submitted unless it must wait for another version than the active one.
+    /// Draws a command, or takes that of the alarm. It is submitted unless it must wait for another
+    /// version than the active one.
     fn submit(
         &mut self,
         clock: &mut Clock,

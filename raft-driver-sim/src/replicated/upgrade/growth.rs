@@ -1,4 +1,5 @@
-//! Chooses commands that let the state grow. With the usual mix, expiry and deletions keep collections far below their limits.
+//! Chooses commands that let the state grow. With the usual mix, expiry and deletions keep
+//! collections far below their limits.
 
 use core::mem::{Discriminant, discriminant};
 use std::collections::HashMap;

@@ -1,4 +1,5 @@
-//! The message for each mistake in an upgrade: what was seen, and the remedy. Where several mistakes look the same, it lists them all.
+//! The message for each mistake in an upgrade: what was seen, and the remedy. Where several
+//! mistakes look the same, it lists them all.
 
 use core::fmt;
 
@@ -61,7 +62,8 @@ fn candidates(causes: &[&str]) -> String {
     }
 }
 
-/// Why `reader` cannot decode a value of the other binary, judged by serde's error. `too_early` is the remedy for something new.
+/// Why `reader` cannot decode a value of the other binary, judged by serde's error. `too_early` is
+/// the remedy for something new.
 fn undecodable(reader: Side, error: &str, too_early: &str) -> String {
     let unknown = ["unknown variant", "unknown field", "does not know"];
     let is_unknown = unknown.iter().any(|phrase| error.contains(phrase));

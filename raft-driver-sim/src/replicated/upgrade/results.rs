@@ -5,7 +5,8 @@ use raft_replica::Shape;
 use super::binary::{Binary, CommandResult};
 use super::mistakes::Side::{self, New, Old};
 
-/// The content of an enum variant such as `Ok(5)`, in MessagePack: a map with one entry, whose key is a short string.
+/// The content of an enum variant such as `Ok(5)`, in MessagePack: a map with one entry, whose key
+/// is a short string.
 fn content_of_variant(bytes: &[u8]) -> Option<&[u8]> {
     match bytes {
         [0x81, key @ 0xa0..=0xbf, rest @ ..] => rest.get(usize::from(key - 0xa0)..),
@@ -27,7 +28,8 @@ fn forms_of(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
         .chain(unwrapped)
 }
 
-/// The type of the results may change. So they are compared as either binary decodes the other's, also from inside a new wrapper.
+/// The type of the results may change. So they are compared as either binary decodes the other's,
+/// also from inside a new wrapper.
 pub(super) fn results_differ<P>(
     binaries: [&dyn Binary<P>; 2],
     old: &CommandResult,
@@ -40,7 +42,8 @@ pub(super) fn results_differ<P>(
                 Some(binaries[side as usize].decode_result(&form)? == own.shape)
             })
         });
-    // A number also decodes as the variant with that index, and a client would get that from a snapshot.
+    // A number also decodes as the variant with that index, and a client would get that from a
+    // snapshot.
     let is_misread = |side: Side, own: &CommandResult, other: &CommandResult| {
         let decoded = binaries[side as usize].decode_result(&other.bytes);
         matches!(other.shape, Shape::Scalar(_)) && decoded.is_some_and(|shape| shape != own.shape)

@@ -1,8 +1,9 @@
 //! The stages of an upgrade, and the comparisons after each command.
 //!
-//! Each binary has a *reference*: a replica that applies the whole log without interruption. Comparing the two references after each
-//! command shows which command is to blame. Three further nodes change their binary, restart and load snapshots, and must stay equal to the
-//! reference of the binary that they run.
+//! Each binary has a *reference*: a replica that applies the whole log without interruption.
+//! Comparing the two references after each command shows which command is to blame. Three further
+//! nodes change their binary, restart and load snapshots, and must stay equal to the reference of
+//! the binary that they run.
 
 mod comparisons;
 
@@ -20,7 +21,8 @@ use crate::replicated::difference::show;
 use crate::replicated::recorded::DECLARED_STOP;
 use crate::replicated::workload::Clock;
 
-/// The binaries of the nodes before the activation: at first, in a partial rollout, after a rollback, and in a full rollout.
+/// The binaries of the nodes before the activation: at first, in a partial rollout, after a
+/// rollback, and in a full rollout.
 const STAGES: [[Side; 3]; 5] = [
     [Old, Old, Old],
     [New, Old, Old],
@@ -29,7 +31,8 @@ const STAGES: [[Side; 3]; 5] = [
     [New, New, New],
 ];
 const COMMANDS_PER_STAGE: u32 = 20;
-/// The last of every twenty seeds has longer stages, which reach limits such as the length of a queue.
+/// The last of every twenty seeds has longer stages, which reach limits such as the length of a
+/// queue.
 const SEEDS_PER_LONG_RUN: u64 = 20;
 const COMMANDS_PER_LONG_STAGE: u32 = 250;
 /// Another one of them lets the state [grow](super::growth).
@@ -258,7 +261,8 @@ impl<'a, P: Default> Rollout<'a, P> {
         self.review()
     }
 
-    /// No old binary gets past this entry. The new one applies it, and all nodes continue from its snapshot, which also tests a rollback.
+    /// No old binary gets past this entry. The new one applies it, and all nodes continue from its
+    /// snapshot, which also tests a rollback.
     fn commit_in_new_binary(&mut self, entry: Vec<u8>) -> Result<(), String> {
         self.tested.has_stopped = true;
         let new = &mut self.references[New as usize].content;

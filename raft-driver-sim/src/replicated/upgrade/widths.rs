@@ -1,7 +1,8 @@
 //! Finds an integer that the new binary has narrowed.
 //!
-//! Generators use small numbers so that commands conflict, and MessagePack stores a number without its type. So this replaces each integer
-//! in an encoded value by the extremes that the old binary can decode, and asks the new one. Such values are never applied.
+//! Generators use small numbers so that commands conflict, and MessagePack stores a number without
+//! its type. So this replaces each integer in an encoded value by the extremes that the old binary
+//! can decode, and asks the new one. Such values are never applied.
 
 use core::ops::Range;
 use std::collections::{BTreeMap, BTreeSet};

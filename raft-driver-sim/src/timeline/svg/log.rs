@@ -1,4 +1,5 @@
-//! Draws the logs in an SVG image, with one row per entry, or as a solid area if there are too many entries.
+//! Draws the logs in an SVG image, with one row per entry, or as a solid area if there are too many
+//! entries.
 
 use core::ops::Range;
 

@@ -70,7 +70,8 @@ fn separately_bootstrapped_clusters_never_mix() {
     }
 }
 
-/// New directories without a log on a wiped majority are outside the guarantees, so no search does this. The two clusters must still stay apart.
+/// New directories without a log on a wiped majority are outside the guarantees, so no search does
+/// this. The two clusters must still stay apart.
 #[test]
 fn members_without_a_cluster_id_ignore_each_other_if_they_know_different_disks() {
     let mut hosts = provisional(3);
@@ -94,7 +95,8 @@ fn members_without_a_cluster_id_ignore_each_other_if_they_know_different_disks()
 
 #[test]
 fn a_wiped_and_a_lagging_voter_erase_nothing() {
-    // While an initial member has never run, there is no cluster id, and only the provisional bootstrap record protects.
+    // While an initial member has never run, there is no cluster id, and only the provisional
+    // bootstrap record protects.
     for has_id in [true, false] {
         let mut hosts = provisional(5);
         if !has_id {

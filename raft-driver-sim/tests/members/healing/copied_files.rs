@@ -1,4 +1,5 @@
-//! A data directory whose birth times show that it was copied. The simulator checks that it stays out of elections while it must.
+//! A data directory whose birth times show that it was copied. The simulator checks that it stays
+//! out of elections while it must.
 
 use raft_core::config::Protocol;
 use raft_replica::member::{Cause, Condition};

@@ -82,7 +82,8 @@ fn a_damaged_disk_joins_no_other_cluster() {
     expect_refusal_by_another_cluster(&mut hosts);
 }
 
-/// A cluster with one write, in which `C` has crashed, and has got back the state file that `copy` has returned at the start.
+/// A cluster with one write, in which `C` has crashed, and has got back the state file that `copy`
+/// has returned at the start.
 fn with_old_state_file(copy: fn(&mut Hosts, NodeId) -> Vec<u8>) -> Hosts {
     let mut hosts = started(3, Start::Auto);
     let early = copy(&mut hosts, C);

@@ -1,4 +1,5 @@
-//! Clones, replaced hosts, former sites and short peer lists. Each run is a script of the swarm, whose invariants are the assertions.
+//! Clones, replaced hosts, former sites and short peer lists. Each run is a script of the swarm,
+//! whose invariants are the assertions.
 
 use raft_driver_sim::cluster::swarm::Swarm;
 

@@ -179,7 +179,8 @@ fn copy_of(hosts: &Hosts, node: NodeId) -> Files {
     contents(hosts.disk(node), "")
 }
 
-/// Puts a copy in the place of a node's data directory, and no birth time shows that. The node stays down.
+/// Puts a copy in the place of a node's data directory, and no birth time shows that. The node
+/// stays down.
 fn put_back(hosts: &mut Hosts, node: NodeId, copy: &Files) {
     write_back(hosts, node, copy);
     hosts.disk(node).hide_birth_times();
@@ -225,8 +226,9 @@ fn compact(hosts: &mut Hosts, node: NodeId) {
     }
 }
 
-/// `D` joins three voters, but reaches only their leader, who changes meanwhile. After its promotion, the others could not replace that
-/// leader, so no verdict may allow a failure from the moment that it is a learner.
+/// `D` joins three voters, but reaches only their leader, who changes meanwhile. After its
+/// promotion, the others could not replace that leader, so no verdict may allow a failure from the
+/// moment that it is a learner.
 fn assert_verdicts_foresee_the_promotion(hosts: &mut Hosts) {
     let voters = [A, B, C];
     let all_tolerate = |hosts: &Hosts, failures| {

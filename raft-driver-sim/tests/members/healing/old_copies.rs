@@ -1,8 +1,10 @@
-//! A data directory that was restored from an old copy, and the damage that one can do if no peer notices it.
+//! A data directory that was restored from an old copy, and the damage that one can do if no peer
+//! notices it.
 
 use super::*;
 
-/// All nodes are down, and `C` is back at a copy. Only `A` still has the third write. `B` has seen `C` since the copy if `b_knows`.
+/// All nodes are down, and `C` is back at a copy. Only `A` still has the third write. `B` has seen
+/// `C` since the copy if `b_knows`.
 fn with_one_copy_of_a_write(b_knows: bool) -> Hosts {
     leave_one_copy_of_a_write(bootstrapped(3, Start::Auto), b_knows)
 }
@@ -167,7 +169,8 @@ fn a_damaged_counter_refuses_the_start_but_not_a_recovery() {
 
 #[test]
 fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
-    // With few new entries only handshakes show the conflict. Without handshakes only the leader's entries do.
+    // With few new entries only handshakes show the conflict. Without handshakes only the leader's
+    // entries do.
     for (writes, drops_handshakes) in [(0, false), (8, false), (8, true)] {
         let mut hosts = started(3, Start::Auto);
         let_a_lead(&mut hosts);
@@ -210,7 +213,8 @@ fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
     }
 }
 
-/// Starts the node that holds the lost writes, and checks that it stops before it installs a snapshot over them.
+/// Starts the node that holds the lost writes, and checks that it stops before it installs a
+/// snapshot over them.
 #[track_caller]
 fn returns_and_keeps_its_files(hosts: &mut Hosts, node: NodeId) {
     hosts.expect_error(node, "may hold the only copy");
@@ -219,7 +223,8 @@ fn returns_and_keeps_its_files(hosts: &mut Hosts, node: NodeId) {
     assert_eq!(hosts.disk(node).files("snapshots/"), []);
 }
 
-/// `A` has won a term with the vote of `C`, has committed a write and is down. `B` leads the same term with an old copy of `C`.
+/// `A` has won a term with the vote of `C`, has committed a write and is down. `B` leads the same
+/// term with an old copy of `C`.
 fn with_two_leaders_of_one_term() -> Hosts {
     let mut hosts = bootstrapped(3, Start::Auto);
     pass(&mut hosts, 12);
@@ -261,8 +266,8 @@ fn writes_that_a_second_leader_of_their_term_has_replaced_are_reported() {
 
 #[test]
 fn lost_writes_are_reported_after_the_cluster_has_compacted_past_them() {
-    // The lost write is the last entry of `A`, and has the index at which the next term starts. If the handshakes come late,
-    // the snapshot must wait for them.
+    // The lost write is the last entry of `A`, and has the index at which the next term starts. If
+    // the handshakes come late, the snapshot must wait for them.
     for delay in [0, 8] {
         let mut hosts = with_one_copy_of_a_write(false);
         hosts.waive(Promise::EqualStates);

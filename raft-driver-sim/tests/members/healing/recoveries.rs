@@ -1,4 +1,5 @@
-//! Real recoveries, which must stop the former cluster whatever the survivor's directory has been through, and interrupted ones.
+//! Real recoveries, which must stop the former cluster whatever the survivor's directory has been
+//! through, and interrupted ones.
 
 use raft_replica::member::{Condition, RehearsalHold, Survivor, rehearse_recovery};
 

@@ -395,7 +395,8 @@ fn empty_bootstrap_nodes_start_no_cluster_while_an_extra_node_has_the_data() {
     }
 }
 
-/// Otherwise the extra nodes could continue beside a second cluster, after the one permanent voter has lost its disk too.
+/// Otherwise the extra nodes could continue beside a second cluster, after the one permanent voter
+/// has lost its disk too.
 #[test]
 fn extra_nodes_get_no_majority_while_the_bootstrap_nodes_rejoin() {
     let has_extra_majority = |hosts: &Hosts| {

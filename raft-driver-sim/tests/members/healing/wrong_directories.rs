@@ -1,4 +1,5 @@
-//! A host that starts with the wrong data directory, and the way back in the cases in which the others cannot tell.
+//! A host that starts with the wrong data directory, and the way back in the cases in which the
+//! others cannot tell.
 
 use raft_driver_sim::cluster::swarm::Swarm;
 
@@ -7,7 +8,8 @@ use super::*;
 const LOST_WRITES: &str = "may hold the only copy";
 const HEALS: &str = "healing = 'from-bootstrap'";
 
-/// Node 0 is copied while it is the only voter, which gives directory 0, and the cluster grows to three.
+/// Node 0 is copied while it is the only voter, which gives directory 0, and the cluster grows to
+/// three.
 const GROWTH: &[&str] = &[
     "node 0 copy-directory",
     "expect responses",
@@ -18,8 +20,9 @@ const GROWTH: &[&str] = &[
     "expect responses",
 ];
 
-/// Runs a script of the swarm with one seed after another. Its invariants are the assertions, and every directory must have been started.
-/// Each item says whether a member has ignored another history.
+/// Runs a script of the swarm with one seed after another. Its invariants are the assertions, and
+/// every directory must have been started. Each item says whether a member has ignored another
+/// history.
 fn runs(settings: &str, steps: &[&str]) -> impl Iterator<Item = bool> {
     // Without self-healing, the cluster needs a moment to get its id.
     let steps = [
@@ -43,7 +46,8 @@ fn survives(settings: &str, steps: &[&str]) {
     runs(settings, steps).take(3).for_each(drop);
 }
 
-/// Whether a handshake shows the other history depends on timing, so this continues with further seeds until one does.
+/// Whether a handshake shows the other history depends on timing, so this continues with further
+/// seeds until one does.
 fn ignores_other_history(settings: &str, steps: &[&str]) -> bool {
     let mut runs = runs(settings, steps).take(20);
     runs.by_ref().take(3).filter(|ignores| *ignores).count() > 0 || runs.any(|ignores| ignores)

@@ -5,7 +5,8 @@ use raft_replica::member::{Condition, DriverHealth};
 use super::*;
 use crate::members::helpers::{lead, lease_term};
 
-/// Longer than a leader waits before it replaces a silent disk, or transfers leadership because its exports fail.
+/// Longer than a leader waits before it replaces a silent disk, or transfers leadership because its
+/// exports fail.
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// The ways in which a node comes to need an export.

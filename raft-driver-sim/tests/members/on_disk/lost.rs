@@ -7,7 +7,8 @@ use raft_replica::files::Dir;
 use super::*;
 use crate::members::helpers::state_file_before_first_term;
 
-/// The intact member has every entry of the other's checkpoint, but its crash has taken back the knowledge that they are committed.
+/// The intact member has every entry of the other's checkpoint, but its crash has taken back the
+/// knowledge that they are committed.
 #[test]
 fn a_member_that_fell_back_to_its_last_sync_offers_an_export() {
     for is_third_up in [false, true] {

@@ -12,7 +12,8 @@ fn precious() -> Tables {
     }
 }
 
-/// The progress as a release before 0.1.4 saves it. A field with an unknown name is ignored, as the cluster id is by those releases.
+/// The progress as a release before 0.1.4 saves it. A field with an unknown name is ignored, as the
+/// cluster id is by those releases.
 fn without_cluster_id(mut tables: Tables) -> Tables {
     let head = tables.progress.get_mut(&0).unwrap();
     let at = head
@@ -187,7 +188,8 @@ fn no_cluster_starts_until_all_nodes_have_the_database_of_one() {
     }
 }
 
-/// Only `C` has the database, and the others win a bootstrap of members that had no log. `C` learns that from their first request, or from an export.
+/// Only `C` has the database, and the others win a bootstrap of members that had no log. `C` learns
+/// that from their first request, or from an export.
 fn bootstrap_with_one_precious_database(misses_first_request: bool) -> Test {
     let places = initial_places();
     places[2].replace(precious());

@@ -13,7 +13,8 @@ struct Site<S: Storage> {
 }
 
 impl<S: Storage<Command = u8, Answer = usize> + 'static> Site<S> {
-    /// Voters that have just started. The replica's machine is not started, and its database has other rows than theirs.
+    /// Voters that have just started. The replica's machine is not started, and its database has
+    /// other rows than theirs.
     fn new(voters: usize, wrap: fn(List) -> S) -> Self {
         let [a, b, c] = initial_places();
         let places = [a, b, c, Place::default()];
@@ -149,7 +150,8 @@ fn restores_a_backup<S: Storage<Command = u8, Answer = usize> + 'static>(wrap: f
         site.hosts.start(node);
     }
     site.insert(A, 1);
-    // The replica's directory is emptied, but its database is still ahead of the backup, and may be the only copy of those rows.
+    // The replica's directory is emptied, but its database is still ahead of the backup, and may be
+    // the only copy of those rows.
     let former = lost.places[3].get();
     site.places[3].replace(former.clone());
     site.hosts

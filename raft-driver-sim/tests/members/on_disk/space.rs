@@ -20,7 +20,8 @@ fn with_hint(size_hint: Option<u64>) -> Test {
     test
 }
 
-/// Replaces a follower by an empty node. `limit` leaves it this much space, which is at first too little.
+/// Replaces a follower by an empty node. `limit` leaves it this much space, which is at first too
+/// little.
 #[track_caller]
 fn expect_admission_only_with_space(mut test: Test, limit: impl Fn(&Test, NodeId, u64)) {
     let [node, _] = others(test.hosts.leader().unwrap());
@@ -166,7 +167,8 @@ fn the_backlog_of_a_full_database_is_limited_even_if_a_deletion_needs_that_follo
     test.expect_rows(follower, MANY);
 }
 
-/// An overloaded leader stays ready because it makes progress. Retrying a batch that cannot commit is no progress.
+/// An overloaded leader stays ready because it makes progress. Retrying a batch that cannot commit
+/// is no progress.
 #[test]
 fn a_leader_whose_database_stays_full_is_neither_ready_nor_overloaded() {
     let mut test = Test::with_rows(1);

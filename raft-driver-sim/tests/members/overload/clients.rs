@@ -84,7 +84,8 @@ impl Clients {
             .insert((node, ticket.unwrap()), (call, self.now + call.timeout));
     }
 
-    /// Offers this many new calls per second, beside one patient call. Returns how many per second were served in time.
+    /// Offers this many new calls per second, beside one patient call. Returns how many per second
+    /// were served in time.
     pub(super) fn offer(&mut self, cluster: &mut Nodes, rate: u32, seconds: u32) -> u32 {
         let mut served = 0;
         for tick in 0..seconds * TICKS_PER_SECOND {

@@ -1,11 +1,13 @@
 //! An overload ends when its cause does, and clients that time out cause no extra work.
 //!
-//! The swarm has only three pending commands on each member. So this test has clients that arrive at half the capacity, however slow the
-//! results are. It combines a failover, a slow command, slow disks, a slow link and a tenfold burst with clients on the leader, on a
-//! follower and on all members, and with equal and mixed timeouts. The log must stay below twice the submitted bytes. With three attempts,
-//! no call may time out later than 15 s after the trigger has ended. Further rows have a link that stays saturated, syncs of 300 ms, and
-//! timeouts from 0.1 to 3.3 s. Each row also runs with commands that keep their order. At least 0.9 as many clients must be served as with
-//! those.
+//! The swarm has only three pending commands on each member. So this test has clients that arrive
+//! at half the capacity, however slow the results are. It combines a failover, a slow command, slow
+//! disks, a slow link and a tenfold burst with clients on the leader, on a follower and on all
+//! members, and with equal and mixed timeouts. The log must stay below twice the submitted bytes.
+//! With three attempts, no call may time out later than 15 s after the trigger has ended. Further
+//! rows have a link that stays saturated, syncs of 300 ms, and timeouts from 0.1 to 3.3 s. Each row
+//! also runs with commands that keep their order. At least 0.9 as many clients must be served as
+//! with those.
 
 mod clients;
 
@@ -19,7 +21,8 @@ use clients::{CAPACITY, COMMAND_BYTES, Clients, LONGEST_TIMEOUT, SECOND};
 
 /// The log grows by at most this multiple of the bytes that clients have submitted.
 const MAX_LOG_GROWTH: u64 = 2;
-/// The service has returned once no call fails for this many seconds. That is longer than any impatient client waits.
+/// The service has returned once no call fails for this many seconds. That is longer than any
+/// impatient client waits.
 const QUIET_SECONDS: u32 = 4;
 const USUAL_RATE: u32 = CAPACITY / 2;
 
@@ -47,7 +50,8 @@ enum Calls {
 /// In bytes per second. It carries a third of the usual rate to both followers.
 const SATURATED_LINK: u64 = 35_000;
 const SLOW_SYNC: Duration = Duration::from_millis(300);
-/// Rows with and without the protection are compared over their trigger and this many further seconds.
+/// Rows with and without the protection are compared over their trigger and this many further
+/// seconds.
 const COMPARED_SECONDS: u32 = 20;
 
 #[derive(Clone, Copy, Debug)]
@@ -172,7 +176,8 @@ impl Service {
         }
     }
 
-    /// Cuts the clients' member off, and then returns the longest timeout that still expires after another 10 s.
+    /// Cuts the clients' member off, and then returns the longest timeout that still expires after
+    /// another 10 s.
     fn failures_after_outage(&mut self, rate: u32, seconds: u32) -> Option<Duration> {
         self.cluster.partition(&self.clients.nodes);
         self.offer(rate, seconds);
@@ -237,7 +242,8 @@ impl Service {
         None
     }
 
-    /// No run is long enough for a compaction. The files end with zeros that are written in advance.
+    /// No run is long enough for a compaction. The files end with zeros that are written in
+    /// advance.
     fn log_bytes(&self) -> u64 {
         let disk = self.cluster.disk(self.cluster.leader().unwrap());
         let used = |(name, length): (String, u64)| {
@@ -399,13 +405,15 @@ fn a_sudden_burst_on_all_members_is_served_from_its_first_seconds() {
     }
 }
 
-/// A member that took this queue for a slow network would keep its window open, and most results would come too late.
+/// A member that took this queue for a slow network would keep its window open, and most results
+/// would come too late.
 #[test]
 fn the_queue_of_other_members_commands_does_not_count_as_a_round_trip() {
     assert_capacity_is_used(2, 2, Place::AllMembers, EQUAL);
 }
 
-/// Here a request takes a third of the timeout however small it is, and the load needs hundreds of commands in flight.
+/// Here a request takes a third of the timeout however small it is, and the load needs hundreds of
+/// commands in flight.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn the_window_opens_again_on_disks_that_stay_slow_in_ci() {
@@ -469,7 +477,8 @@ fn clients_are_served_if_each_command_is_costly_or_a_link_is_saturated_in_ci() {
         }
         service.offer(USUAL_RATE, 10);
         let served = service.offer(USUAL_RATE, 10);
-        // The commit time includes the link's queue, so the window shrinks later. Without the protection, nobody is served.
+        // The commit time includes the link's queue, so the window shrinks later. Without the
+        // protection, nobody is served.
         let least = LOWER_CAPACITY / if is_link { 4 } else { 2 };
         assert!(served >= least, "{place:?}, {is_link}: {served}");
     }

@@ -1,4 +1,5 @@
-//! The loader must drop a torn tail, and refuse a log that has lost a synced record. The checker never damages synced data.
+//! The loader must drop a torn tail, and refuse a log that has lost a synced record. The checker
+//! never damages synced data.
 
 use std::time::Duration;
 

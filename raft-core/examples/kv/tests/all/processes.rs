@@ -74,7 +74,8 @@ impl Cluster<'_> {
         BufReader::new(stream).lines().next()?.ok()
     }
 
-    /// Repeats a request on all nodes until one acknowledges it, and returns that node, which is the leader.
+    /// Repeats a request on all nodes until one acknowledges it, and returns that node, which is
+    /// the leader.
     fn write(&self, request: &str) -> u64 {
         let accepts = |id: &u64| self.ask(*id, request).is_some_and(|reply| reply == "ok");
         wait_for(request, || self.nodes.keys().copied().find(accepts))

@@ -6,7 +6,8 @@ use raft_replica::member::{Cause, Channel, LinkEvent, LinkOrder};
 
 use super::pair::{A, B, Pair, T, is_quic, settings};
 
-/// Runs for `seconds`, and returns the reported causes without repetitions. Like a member, `a` keeps requesting a connection.
+/// Runs for `seconds`, and returns the reported causes without repetitions. Like a member, `a`
+/// keeps requesting a connection.
 fn verdicts(pair: &mut Pair, seconds: u64) -> Vec<Option<Cause>> {
     let end = pair.now + Duration::from_secs(seconds);
     pair.step = T / 10;

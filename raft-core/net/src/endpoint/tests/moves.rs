@@ -149,7 +149,8 @@ fn the_configured_address_takes_over_again() {
     pair.pass(T * 6);
     assert_eq!(destination(&pair.b), Some(v4(1)));
 
-    // The node at the detour is a clone that keeps running when the real node returns, directly or behind NAT.
+    // The node at the detour is a clone that keeps running when the real node returns, directly or
+    // behind NAT.
     for source in [v4(1), v4(50)] {
         let mut pair = moved();
         let mut clone_node = std::mem::replace(&mut pair.a, Node::start(pair.now, &named(A, B)));
@@ -187,7 +188,8 @@ fn a_peer_behind_nat_keeps_its_configured_address_through_restarts_and_outages()
 fn a_source_that_does_not_receive_the_trial_is_never_used() {
     let mut pair = movable();
     pair.assert_carries(b"before");
-    // The peer is deaf for a while, so its NAT's address gets trials. Then the configured address works again.
+    // The peer is deaf for a while, so its NAT's address gets trials. Then the configured address
+    // works again.
     pair.a.sources = vec![v4(50)];
     pair.a.at.clear();
     chat(&mut pair, 12);

@@ -202,7 +202,8 @@ impl Pair {
         }
     }
 
-    /// Requests send credit and waits for it. Returns 0 if none is granted within three election timeouts.
+    /// Requests send credit and waits for it. Returns 0 if none is granted within three election
+    /// timeouts.
     pub(super) fn request_credit(&mut self, channel: Channel) -> usize {
         self.a
             .endpoint

@@ -1,7 +1,8 @@
 //! Finds how many commands in flight still get their results within half of their clients' timeout.
 //!
-//! Only timeouts lower the limit, and only if the request has taken much longer than a [`RoundTrip`]. On slow disks a request may be too
-//! slow for some clients however small it is, and a small limit would then be the cause of the overload.
+//! Only timeouts lower the limit, and only if the request has taken much longer than a
+//! [`RoundTrip`]. On slow disks a request may be too slow for some clients however small it is, and
+//! a small limit would then be the cause of the overload.
 
 use std::time::Duration;
 
@@ -10,12 +11,13 @@ use super::{RoundTrip, with_margin};
 /// A request was too slow if more than one in this many of its commands have timed out.
 const TOLERATED_TIMEOUTS: usize = 8;
 
-/// The limit grows by one part in this many for each round trip: quickly while that raises the throughput, and otherwise slowly.
+/// The limit grows by one part in this many for each round trip: quickly while that raises the
+/// throughput, and otherwise slowly.
 const QUICK_GROWTH: usize = 2;
 const SLOW_GROWTH: usize = 64;
 
-/// Once a request takes two thirds of the timeout, slow growth pauses for this many timeouts after each step. For a small limit, even one
-/// more command is a large step.
+/// Once a request takes two thirds of the timeout, slow growth pauses for this many timeouts after
+/// each step. For a small limit, even one more command is a large step.
 const GROWTH_PAUSE: u32 = 4;
 
 #[derive(Clone, Copy)]
@@ -98,8 +100,9 @@ impl Limit {
         }
     }
 
-    /// Starts from what was in flight when an outage began, which had been enough for the usual load. All that has queued up since would
-    /// be too much for a slow state machine, and growing from a single command takes long on slow disks.
+    /// Starts from what was in flight when an outage began, which had been enough for the usual
+    /// load. All that has queued up since would be too much for a slow state machine, and growing
+    /// from a single command takes long on slow disks.
     pub(super) fn begin_at(&mut self, lost: &Sample) {
         if self.commands == usize::MAX && lost.has_many_timeouts() {
             *self = Limit::new(2 * lost.in_flight, lost.patience, lost.since);
@@ -107,7 +110,8 @@ impl Limit {
     }
 
     pub(super) fn lower(&mut self, sample: &Sample, now: Duration) {
-        // If commands time out although their request is quick, they have spent their time in the queue.
+        // If commands time out although their request is quick, they have spent their time in the
+        // queue.
         let is_too_slow = sample.has_many_timeouts() && sample.age(now) > sample.patience / 2;
         if is_too_slow && sample.since >= self.lowered {
             // One quick growth follows, which turns this third into a half.

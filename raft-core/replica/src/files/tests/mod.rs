@@ -1,7 +1,7 @@
 //! The files of a member.
 //!
-//! These failures have lost data in other systems. `replica` stands for the tests of `raft_replica::log`, and `exec` and `node` for those
-//! of raft-driver-mio.
+//! These failures have lost data in other systems. `replica` stands for the tests of
+//! `raft_replica::log`, and `exec` and `node` for those of raft-driver-mio.
 //!
 //! | trap | test |
 //! |---|---|

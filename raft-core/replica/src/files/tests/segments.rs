@@ -35,7 +35,8 @@ fn every_change_of_a_segment_is_durable_when_it_returns() {
     assert_eq!(log_end::read(&memory).unwrap(), None);
 }
 
-/// The first process failed to sync. The next one must not acknowledge bytes that only the cache has.
+/// The first process failed to sync. The next one must not acknowledge bytes that only the cache
+/// has.
 #[test]
 fn a_failed_sync_is_not_forgotten() {
     let (memory, mut files) = one_empty_segment();
@@ -235,7 +236,8 @@ fn a_torn_or_failed_write_of_log_end_shows_no_other_end() {
     }
 }
 
-/// Opens the log as a member with this snapshot does. Returns its last entry, after a check that the log goes on.
+/// Opens the log as a member with this snapshot does. Returns its last entry, after a check that
+/// the log goes on.
 fn last_with(memory: &Memory, snapshot: LogPosition) -> Option<LogPosition> {
     let inspect = |snapshot| {
         let files = SegmentFiles::new(memory.dir(), 2);

@@ -130,7 +130,8 @@ fn a_changed_byte_in_a_snapshot_is_noticed() {
     }
 }
 
-/// Another leader has other bytes for the same entry. The mixture must not become a snapshot, nor be in the way of the next try.
+/// Another leader has other bytes for the same entry. The mixture must not become a snapshot, nor
+/// be in the way of the next try.
 #[test]
 fn a_mixture_of_two_snapshots_is_thrown_away() {
     let [first, second] = ["first", "other"].map(|text| write(&folder().1, 9, text));
@@ -147,7 +148,8 @@ fn a_mixture_of_two_snapshots_is_thrown_away() {
     assert_eq!(memory.durable()["snapshots/9-2"], second);
 }
 
-/// As a snapshot, the file would make the node vote after a restart, without the entries that it had confirmed.
+/// As a snapshot, the file would make the node vote after a restart, without the entries that it
+/// had confirmed.
 #[test]
 fn a_voter_that_joins_again_gets_no_snapshot() {
     let file = write(&folder().1, 9, "text");
@@ -216,7 +218,8 @@ fn golden_header() {
     assert_eq!(memory.durable()["snapshots/53-1"], released);
 }
 
-/// The system may store a name at any time. An empty file under this name would block the next start.
+/// The system may store a name at any time. An empty file under this name would block the next
+/// start.
 #[test]
 fn the_initial_state_is_durable_before_it_has_its_name() {
     let memory = Memory::default();

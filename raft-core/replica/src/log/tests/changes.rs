@@ -55,8 +55,9 @@ testkit::seeded::properties! {
     }
 }
 
-/// A new leader replaces the entries 3 to 5 by two others, and a snapshot follows. If a restart skipped the writes that the snapshot covers,
-/// the old entry 5 would be the last one again, and could win an election.
+/// A new leader replaces the entries 3 to 5 by two others, and a snapshot follows. If a restart
+/// skipped the writes that the snapshot covers, the old entry 5 would be the last one again, and
+/// could win an election.
 #[test]
 fn overwritten_entries_do_not_reappear_after_a_snapshot() {
     let steps = [
@@ -70,7 +71,8 @@ fn overwritten_entries_do_not_reappear_after_a_snapshot() {
     assert_eq!(log.base(), both.log.last());
 }
 
-/// The first write of a segment replaces nothing of the segment before it, its last entry, or all of it.
+/// The first write of a segment replaces nothing of the segment before it, its last entry, or all
+/// of it.
 #[test]
 fn a_log_is_cut_at_the_end_of_a_segment() {
     let full = write(0, 1, &["a"; 9]);

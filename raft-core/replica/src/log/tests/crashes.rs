@@ -5,8 +5,8 @@ use super::{Both, all_steps, open, write};
 /// The longest frame of these tests.
 const LONGEST: u64 = 260;
 
-/// Crashes at every file operation, with every possible prefix of it surviving. If the operations were in the wrong order, the log would be
-/// unreadable or would lose acknowledged entries.
+/// Crashes at every file operation, with every possible prefix of it surviving. If the operations
+/// were in the wrong order, the log would be unreadable or would lose acknowledged entries.
 #[test]
 fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
     let steps = all_steps();
@@ -46,7 +46,8 @@ fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
     assert!(cuts > 1_000);
 }
 
-/// A full disk must not leave a partial frame, which would hide all later ones. The same change succeeds once there is free space.
+/// A full disk must not leave a partial frame, which would hide all later ones. The same change
+/// succeeds once there is free space.
 #[test]
 fn a_change_succeeds_once_there_is_free_space() {
     let steps = all_steps();

@@ -1,10 +1,11 @@
-//! Corrupt files. Either all acknowledged entries are read back unchanged, or the log fails to open.
+//! Corrupt files. Either all acknowledged entries are read back unchanged, or the log fails to
+//! open.
 
 use super::files::Faulty;
 use super::{Both, OpenError, Step, all_steps, open, write};
 
-/// Flips every bit of every file, after each step. Without the checksum chain, damage to an early entry would be mistaken for a torn write,
-/// and a committed entry would be lost.
+/// Flips every bit of every file, after each step. Without the checksum chain, damage to an early
+/// entry would be mistaken for a torn write, and a committed entry would be lost.
 #[test]
 fn only_damage_to_the_last_write_looks_like_a_torn_one() {
     let steps = all_steps();
@@ -19,7 +20,8 @@ fn only_damage_to_the_last_write_looks_like_a_torn_one() {
                 damaged.file(*number)[bit / 8] ^= 1 << (bit % 8);
                 match open(&damaged) {
                     Err(OpenError::Damaged(damage)) => {
-                        // The error may also be that the previous segment does not chain to this one.
+                        // The error may also be that the previous segment does not chain to this
+                        // one.
                         assert!([*number, *number + 1].contains(&damage.segment));
                     }
                     // The last frame of a segment may be missing, if the next one is there.
@@ -65,7 +67,8 @@ fn damage_before_a_mark_is_noticed() {
 /// The length of an empty frame.
 const FRAME: usize = 25;
 
-/// The system may write the sectors of a frame in any order. A sector that is missing holds zeros, or what an earlier file left there.
+/// The system may write the sectors of a frame in any order. A sector that is missing holds zeros,
+/// or what an earlier file left there.
 #[test]
 fn a_write_with_missing_sectors_is_cut_off() {
     let zeros = Some(vec![0; 3_000]);
@@ -101,7 +104,8 @@ fn a_write_with_missing_sectors_is_cut_off() {
     }
 }
 
-/// A torn entry may contain a copy of the log. The frames in that copy must not be mistaken for later frames.
+/// A torn entry may contain a copy of the log. The frames in that copy must not be mistaken for
+/// later frames.
 #[test]
 fn an_entry_that_holds_the_log_is_torn_like_any_other() {
     let mut both = Both::after(&[write(0, 1, &["a"]), write(0, 0, &["b"])]);
@@ -120,7 +124,8 @@ fn an_entry_that_holds_the_log_is_torn_like_any_other() {
     );
 }
 
-/// Files can be lost in a file system repair or an incomplete copy. The remainder must not be mistaken for the whole log.
+/// Files can be lost in a file system repair or an incomplete copy. The remainder must not be
+/// mistaken for the whole log.
 #[test]
 fn a_missing_file_is_noticed() {
     let steps = [
@@ -148,7 +153,8 @@ fn a_missing_file_is_noticed() {
     assert!(matches!(open(&Faulty::default()), Err(OpenError::Absent)));
 }
 
-/// If a data directory is copied to another node, two nodes would acknowledge entries on the strength of one log.
+/// If a data directory is copied to another node, two nodes would acknowledge entries on the
+/// strength of one log.
 #[test]
 fn the_log_of_another_node_is_refused() {
     let both = Both::after(&[write(0, 1, &["a"])]);

@@ -7,7 +7,8 @@ use crate::log::{Files, MemoryFiles};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Faulty {
     pub(super) memory: MemoryFiles,
-    /// The number of changes until the machine crashes, and how many bytes of the last one are left.
+    /// The number of changes until the machine crashes, and how many bytes of the last one are
+    /// left.
     pub(super) crash: Option<(u32, u64)>,
     /// The number of changes until the disk is full.
     pub(super) full: Option<u32>,

@@ -1,8 +1,9 @@
 //! Keeps the transport's list of peers, and finds members that this one does not know.
 //!
-//! A member that was down for long may know none of the current members, and its log cannot catch up before it reaches one. So members
-//! also exchange addresses outside the log, as hints. An address in the settings overrides the log, and the log overrides a hint,
-//! except for an extra node that has left.
+//! A member that was down for long may know none of the current members, and its log cannot catch
+//! up before it reaches one. So members also exchange addresses outside the log, as hints. An
+//! address in the settings overrides the log, and the log overrides a hint, except for an extra
+//! node that has left.
 
 use raft_core::{Membership, NodeId};
 use tracing::warn;
@@ -48,7 +49,8 @@ impl AddressBook {
         self.hint_age = 0;
     }
 
-    /// A node that is not a known peer has connected. This member may have missed changes of the membership.
+    /// A node that is not a known peer has connected. This member may have missed changes of the
+    /// membership.
     pub(crate) fn called(&mut self, id: NodeId, address: Option<String>) {
         self.has_unknown_caller = true;
         // It may be a voter that was added meanwhile, and the only one that is up.
@@ -57,7 +59,8 @@ impl AddressBook {
         }
     }
 
-    /// Asks the peers for their addresses if this member may not know all members. Called once per election timeout.
+    /// Asks the peers for their addresses if this member may not know all members. Called once per
+    /// election timeout.
     pub(crate) fn tick(&mut self, cx: &mut Context, links: &mut Links) {
         match cx.known_leader() {
             Some(_) => {
@@ -117,25 +120,28 @@ impl AddressBook {
         }
     }
 
-    /// Sends the list of peers to the transport if it has changed. Former members stay on it until the next change of addresses, so that
-    /// they learn of their removal.
+    /// Sends the list of peers to the transport if it has changed. Former members stay on it until
+    /// the next change of addresses, so that they learn of their removal.
     pub(crate) fn announce(&mut self, cx: &mut Context) {
         self.announced = Some(cx.state().membership().entry());
         cx.gate.on_log(self.latest_incarnations());
-        // The leader always stays on the list: a new member receives entries from it that are older than its address.
+        // The leader always stays on the list: a new member receives entries from it that are older
+        // than its address.
         let leader = cx
             .state()
             .leader()
             .and_then(|id| Some((id, self.of_peer(id)?.clone())));
         let mut addresses = map_of(leader);
-        // An extra node that has left may return on another host, and would never be heard at its logged address.
+        // An extra node that has left may return on another host, and would never be heard at its
+        // logged address.
         let mut logged = self.latest().addresses.clone();
         logged.retain(|id, _| !(self.hints.contains_key(id) && self.has_left(cx, *id)));
         for better in [&self.hints, &logged, &cx.settings.peers] {
             addresses.extend(better.clone());
         }
         addresses.remove(&cx.id);
-        // Empty nodes that do not list this member must hear from it, or they would bootstrap a second cluster.
+        // Empty nodes that do not list this member must hear from it, or they would bootstrap a
+        // second cluster.
         let awaits = |id| cx.settings.start == Start::Auto && !self.has_left(cx, id);
         let peer = |(id, address)| Peer {
             id,

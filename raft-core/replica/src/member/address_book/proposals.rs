@@ -1,4 +1,5 @@
-//! The entries with which a leader writes addresses and incarnations to the log. Each holds all addresses, so only the latest one matters.
+//! The entries with which a leader writes addresses and incarnations to the log. Each holds all
+//! addresses, so only the latest one matters.
 
 use raft_core::{LogIndex, LogPosition, NodeId};
 
@@ -28,7 +29,8 @@ impl AddressBook {
         }
     }
 
-    /// The entry with a node's incarnation, address and mark, unless they are in the log already. It must be the next one.
+    /// The entry with a node's incarnation, address and mark, unless they are in the log already.
+    /// It must be the next one.
     pub(crate) fn node_update(
         &self,
         cx: &mut Context,
@@ -52,7 +54,8 @@ impl AddressBook {
                 term: cx.state().current_term(),
                 index: LogIndex(cx.state().last_log().index.0 + 1),
             };
-            // Do not wait for the commit: a late response of the previous disk must not count as one of the new learner.
+            // Do not wait for the commit: a late response of the previous disk must not count as
+            // one of the new learner.
             cx.gate.expect(id, incarnation.number);
         }
         // An operator who repeats an unfinished change must find the address of its request.
@@ -72,7 +75,8 @@ impl AddressBook {
         })
     }
 
-    /// A new leader writes the members' addresses to the log if they have changed, so that members find each other without settings.
+    /// A new leader writes the members' addresses to the log if they have changed, so that members
+    /// find each other without settings.
     pub(crate) fn address_update(&self, cx: &Context) -> Option<Update> {
         let addresses = self.addresses(cx);
         let is_due = addresses != self.latest().addresses && !self.awaits_incarnations;

@@ -1,7 +1,9 @@
-//! Measures how long a clone of the state delays commands, so that a leader skips a comparison that nobody has asked for.
+//! Measures how long a clone of the state delays commands, so that a leader skips a comparison that
+//! nobody has asked for.
 //!
-//! All members clone their states at the same entry, so a slow clone stops the whole cluster. A leader that has no current measurement
-//! therefore first clones its own state alone, which costs no more than the beginning of a snapshot.
+//! All members clone their states at the same entry, so a slow clone stops the whole cluster. A
+//! leader that has no current measurement therefore first clones its own state alone, which costs
+//! no more than the beginning of a snapshot.
 
 use std::time::Duration;
 
@@ -21,8 +23,9 @@ pub(crate) struct CloneTime {
     latest: Option<(Duration, Duration)>,
 }
 
-/// The job may wait behind a backlog of entries, which must not count. So this is the longest time in which the state machine finished
-/// no job. The time since the previous job would not do, because a driver may report both together.
+/// The job may wait behind a backlog of entries, which must not count. So this is the longest time
+/// in which the state machine finished no job. The time since the previous job would not do,
+/// because a driver may report both together.
 struct Running {
     progressed: Duration,
     longest_gap: Duration,

@@ -1,14 +1,18 @@
-//! What is known about the state of each member, for the rules that keep a differing state from spreading.
+//! What is known about the state of each member, for the rules that keep a differing state from
+//! spreading.
 //!
-//! A follower takes snapshots only from its leader. If a differing member led, each node that heals would copy its state, until the last
-//! correct copy was the one that differs. So a member of the *minority* leaves the leadership to the other voters. So does one whose
-//! database is damaged, because no node could heal from it at all.
+//! A follower takes snapshots only from its leader. If a differing member led, each node that heals
+//! would copy its state, until the last correct copy was the one that differs. So a member of the
+//! *minority* leaves the leadership to the other voters. So does one whose database is damaged,
+//! because no node could heal from it at all.
 //!
-//! A member of the minority also refuses its own clients, even if nobody else can serve them. A damaged one does so only while they have
-//! another voter to go to, because its repair needs a command.
+//! A member of the minority also refuses its own clients, even if nobody else can serve them. A
+//! damaged one does so only while they have another voter to go to, because its repair needs a
+//! command.
 //!
-//! This member knows the results of the comparisons that it has seen. In addition, each peer states its own divergence status in its handshakes,
-//! because only the peer knows whose snapshot it has received.
+//! This member knows the results of the comparisons that it has seen. In addition, each peer states
+//! its own divergence status in its handshakes, because only the peer knows whose snapshot it has
+//! received.
 
 use std::time::Duration;
 
@@ -49,7 +53,8 @@ impl Divergence {
             .unwrap_or(found)
     }
 
-    /// Whether a member leads only if no other voter can. If all voters are damaged, another leader would be no better.
+    /// Whether a member leads only if no other voter can. If all voters are damaged, another leader
+    /// would be no better.
     pub(crate) fn should_not_lead(&self, cx: &Context, id: NodeId) -> bool {
         let is_intact = |peer: Peer<'_>| {
             !peer.is_damaged() && !peer.is_excluded() && !self.is_outvoted(cx, peer.id)
@@ -69,7 +74,8 @@ impl Divergence {
             return true;
         }
         let is_wrong = |voter: Peer<'_>| voter.is_damaged() || is_minority(voter.id);
-        // Without a leader nobody serves, and a command that was accepted then would get its result from this state later.
+        // Without a leader nobody serves, and a command that was accepted then would get its result
+        // from this state later.
         let can_serve = |peer: Peer<'_>| match cx.known_leader() {
             Some(leader) if leader == cx.id => peer.can_serve(),
             Some(leader) => {
@@ -83,7 +89,8 @@ impl Divergence {
                 .any(|peer| !is_wrong(peer) && !peer.is_excluded() && can_serve(peer))
     }
 
-    /// Whether a member is of the minority. If no voter may still have the majority's state, there is nothing to protect.
+    /// Whether a member is of the minority. If no voter may still have the majority's state, there
+    /// is nothing to protect.
     pub(super) fn is_outvoted(&self, cx: &Context, id: NodeId) -> bool {
         let is_trusted =
             |id| self.of(cx, id) != DivergenceStatus::Minority && !cx.peer(id).is_excluded();

@@ -1,7 +1,8 @@
 //! The members that are known to differ.
 //!
-//! A member stays in the report until a comparison finds it equal to a majority of the voters. A restart must not hide a difference, so
-//! the report is stored in the data directory. The [status](crate::member::comparison::divergence) of each member follows from it.
+//! A member stays in the report until a comparison finds it equal to a majority of the voters. A
+//! restart must not hide a difference, so the report is stored in the data directory. The
+//! [status](crate::member::comparison::divergence) of each member follows from it.
 
 use std::collections::BTreeSet;
 
@@ -65,7 +66,8 @@ fn log(
 }
 
 impl Report {
-    /// Whether no result for a later entry is known. Each leader begins with an entry, so its comparisons follow those of earlier leaders.
+    /// Whether no result for a later entry is known. Each leader begins with an entry, so its
+    /// comparisons follow those of earlier leaders.
     pub(super) fn precedes(&self, comparison: &Comparison) -> bool {
         self.latest
             .as_ref()
@@ -104,7 +106,8 @@ impl Report {
         let minority = if !confirmed.is_empty() {
             differing.clone()
         } else if has_spread || !voters.iter().all(is_compared) {
-            // While an equal voter is down or heals, the others are no majority. That is when the minority must not lead.
+            // While an equal voter is down or heals, the others are no majority. That is when the
+            // minority must not lead.
             &self.divergence.differences.minority & &differing
         } else {
             BTreeSet::new()

@@ -1,10 +1,12 @@
 //! The choice between the two kinds of snapshot, and every rule that depends on it.
 //!
-//! Most state machines are stored as *images*: each snapshot is a copy of the whole state. A [`Database`](crate::Database) is durable by
-//! itself, so its snapshots are *checkpoints* without data, and it writes a copy, an *export*, only for another member.
+//! Most state machines are stored as *images*: each snapshot is a copy of the whole state. A
+//! [`Database`](crate::Database) is durable by itself, so its snapshots are *checkpoints* without
+//! data, and it writes a copy, an *export*, only for another member.
 //!
-//! The start chooses once, and the variants are private. A component asks for the value or the rule that it needs, so this file lists
-//! the differences. Only the exports have a state of their own, which the [compaction](crate::member::snapshot::compaction) keeps.
+//! The start chooses once, and the variants are private. A component asks for the value or the rule
+//! that it needs, so this file lists the differences. Only the exports have a state of their own,
+//! which the [compaction](crate::member::snapshot::compaction) keeps.
 
 use std::time::Duration;
 
@@ -16,7 +18,8 @@ use crate::member::settings::Limits;
 use crate::member::times;
 use Kind::{Database, Images};
 
-/// A follower's database waits this many times as long for more entries, because each batch costs it a commit of several pages.
+/// A follower's database waits this many times as long for more entries, because each batch costs
+/// it a commit of several pages.
 const DATABASE_DELAY_FACTOR: u32 = 5;
 
 /// What holds the state as of the newest snapshot.
@@ -27,7 +30,8 @@ pub(crate) struct SnapshotKind(Kind);
 enum Kind {
     Images,
     Database {
-        /// Set while the member cannot rebuild its state from its own files. It needs an export that includes this entry.
+        /// Set while the member cannot rebuild its state from its own files. It needs an export
+        /// that includes this entry.
         needs: Option<LogPosition>,
     },
 }
@@ -68,7 +72,8 @@ impl SnapshotKind {
         }
     }
 
-    /// Whether the member must not campaign while its state is missing or being loaded. An import can take very long.
+    /// Whether the member must not campaign while its state is missing or being loaded. An import
+    /// can take very long.
     pub(crate) fn pauses_for_state(self) -> bool {
         matches!(self.0, Database { .. })
     }
@@ -76,12 +81,14 @@ impl SnapshotKind {
 
 /// Snapshots.
 impl SnapshotKind {
-    /// Whether another member gets an export that is written for it, instead of the newest snapshot.
+    /// Whether another member gets an export that is written for it, instead of the newest
+    /// snapshot.
     pub(crate) fn sends_exports(self) -> bool {
         matches!(self.0, Database { .. })
     }
 
-    /// The growth of the log at which a snapshot follows one of this size. A checkpoint is cheap however large the state is.
+    /// The growth of the log at which a snapshot follows one of this size. A checkpoint is cheap
+    /// however large the state is.
     pub(crate) fn snapshot_interval(self, limits: Limits, newest: u64) -> u64 {
         match self.0 {
             Images => limits.log_after(newest),
@@ -105,8 +112,8 @@ impl SnapshotKind {
 
 /// Disk space.
 impl SnapshotKind {
-    /// The size of a snapshot for the disk-space policy, which keeps twice this much free. For a database, that is a margin for its own
-    /// overhead.
+    /// The size of a snapshot for the disk-space policy, which keeps twice this much free. For a
+    /// database, that is a margin for its own overhead.
     pub(crate) fn planned_snapshot(self, limits: Limits, newest: u64) -> u64 {
         match self.0 {
             Images => newest,
@@ -114,8 +121,8 @@ impl SnapshotKind {
         }
     }
 
-    /// Whether replacing the snapshot frees the space of the state. A checkpoint nearly always fits, but it does not make a database
-    /// smaller.
+    /// Whether replacing the snapshot frees the space of the state. A checkpoint nearly always
+    /// fits, but it does not make a database smaller.
     pub(crate) fn snapshot_holds_state(self) -> bool {
         matches!(self.0, Images)
     }
@@ -125,7 +132,8 @@ impl SnapshotKind {
         matches!(self.0, Database { .. })
     }
 
-    /// The task that measures the free space outside the data directory, if the state may be on a disk of its own.
+    /// The task that measures the free space outside the data directory, if the state may be on a
+    /// disk of its own.
     pub(crate) fn measuring_task(self) -> Option<Task> {
         match self.0 {
             Images => None,
@@ -166,7 +174,8 @@ impl SnapshotKind {
 
 /// The identity of the disk.
 impl SnapshotKind {
-    /// Whether the state must store the new disk id before the previous files are set aside. Any other state learns it afterwards.
+    /// Whether the state must store the new disk id before the previous files are set aside. Any
+    /// other state learns it afterwards.
     pub(crate) fn binds_before_reset(self) -> bool {
         matches!(self.0, Database { .. })
     }

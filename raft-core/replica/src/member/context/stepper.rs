@@ -1,6 +1,8 @@
-//! Keeps the components from giving the core an input, so that [`turn`](crate::member::turn) shows everything that changes Raft's state.
+//! Keeps the components from giving the core an input, so that [`turn`](crate::member::turn) shows
+//! everything that changes Raft's state.
 //!
-//! The member owns a [`Stepper`], and passes only the [`Context`] inside to its components. They return their inputs for the core.
+//! The member owns a [`Stepper`], and passes only the [`Context`] inside to its components. They
+//! return their inputs for the core.
 
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
@@ -20,7 +22,8 @@ use crate::member::wire::probe::Probe;
 
 pub(crate) type Core = Engine<Box<dyn Rng + Send>, Duration, Contents>;
 
-/// The core as a component sees it. It can be read, and told about waits and sent messages, on which safety does not depend.
+/// The core as a component sees it. It can be read, and told about waits and sent messages, on
+/// which safety does not depend.
 pub(crate) struct SharedCore(Core);
 
 impl Deref for SharedCore {

@@ -1,4 +1,5 @@
-//! The time of day, which the driver reports now and then. Neither Raft nor the leases depend on it.
+//! The time of day, which the driver reports now and then. Neither Raft nor the leases depend on
+//! it.
 
 use std::time::Duration;
 

@@ -1,11 +1,12 @@
-//! Rebuilds the state before any entry from a data directory, without a cluster, so that a user can examine a command that stops every
-//! member.
+//! Rebuilds the state before any entry from a data directory, without a cluster, so that a user can
+//! examine a command that stops every member.
 //!
-//! The invariant is that, up to any committed entry, a [`Replay`] has the state that the members had there, including the sessions, the time
-//! and the version. So it begins only from a state that the log continues, and skips no entry. It never writes to the directory.
+//! The invariant is that, up to any committed entry, a [`Replay`] has the state that the members
+//! had there, including the sessions, the time and the version. So it begins only from a state that
+//! the log continues, and skips no entry. It never writes to the directory.
 //!
-//! A replay may pass the commit index in the file `log-end`, which is recorded about a second late. Stopping there would lose the commands
-//! that were acknowledged just before an abort.
+//! A replay may pass the commit index in the file `log-end`, which is recorded about a second late.
+//! Stopping there would lose the commands that were acknowledged just before an abort.
 
 pub(super) mod error;
 mod reader;
@@ -41,7 +42,8 @@ pub struct History {
 
 enum Log {
     Intact(Box<ReadLog>, Outline<Bytes>),
-    /// The damaged part may have replaced any earlier entry, so only the newest snapshot can be trusted.
+    /// The damaged part may have replaced any earlier entry, so only the newest snapshot can be
+    /// trusted.
     Damaged {
         cause: String,
         snapshot: LogPosition,
@@ -60,7 +62,8 @@ pub struct HistoryEntry<C> {
     pub time: Duration,
     /// Its commands. One that was retried is in several entries, but runs only in the first.
     pub commands: Vec<C>,
-    /// Whether the directory shows that the entry is committed. A member records that about a second late.
+    /// Whether the directory shows that the entry is committed. A member records that about a
+    /// second late.
     pub is_confirmed: bool,
 }
 
@@ -126,7 +129,8 @@ impl History {
         Snapshots(Arc::clone(&self.dir)).reaching(LogPosition::default())
     }
 
-    /// The entries with commands. The list continues after one that cannot be decoded, and ends with any other error.
+    /// The entries with commands. The list continues after one that cannot be decoded, and ends
+    /// with any other error.
     pub fn entries<S: StateMachine>(
         &self,
     ) -> impl Iterator<Item = Result<HistoryEntry<S::Command>, ReplayError>> + use<S> {

@@ -50,7 +50,8 @@ impl Reader {
         self.chunk.is_empty()
     }
 
-    /// The next entry, with its content if that is meant for the state machine. After an error, the same entry is next.
+    /// The next entry, with its content if that is meant for the state machine. After an error, the
+    /// same entry is next.
     pub(super) fn next(&mut self) -> Result<Option<(LogPosition, Option<Bytes>)>, ReplayError> {
         let index = self.next;
         if self.chunk.is_empty() && !self.is_at_end() {

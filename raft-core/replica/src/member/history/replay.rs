@@ -16,8 +16,9 @@ use crate::files::snapshots::{Kind, Snapshots};
 use crate::files::{founding, last_state};
 use crate::{Outcome, Replica, StateMachine, Storage, WriteImage};
 
-/// The disk id that a replay stores in a state machine on disk. If the user has passed the member's own files instead of a copy, the member
-/// then refuses them. It would otherwise take every entry in them for committed.
+/// The disk id that a replay stores in a state machine on disk. If the user has passed the member's
+/// own files instead of a copy, the member then refuses them. It would otherwise take every entry
+/// in them for committed.
 pub(crate) fn replayed_disk(disk: u64) -> u64 {
     !disk
 }
@@ -49,7 +50,8 @@ impl Origin {
 }
 
 impl History {
-    /// Applies the entries before `index`. With `None`, it stops at the earliest state that it can load.
+    /// Applies the entries before `index`. With `None`, it stops at the earliest state that it can
+    /// load.
     pub fn replay<S: Storage>(
         &self,
         state: S,
@@ -116,7 +118,8 @@ impl History {
         Ok(DiskRecord::read(&*self.dir)?.map(|record| record.disk.0))
     }
 
-    /// Begins from what a state machine on disk holds. The disk id tells it from that of another cluster with the same last entry.
+    /// Begins from what a state machine on disk holds. The disk id tells it from that of another
+    /// cluster with the same last entry.
     fn continue_files<S: Storage>(
         &mut self,
         replica: &mut Replica<S>,
@@ -148,8 +151,8 @@ impl History {
                 snapshot.is_placeholder() || snapshot.kind == Kind::Checkpoint
             })
         };
-        // 0.1.0 did not store the initial state, so the given one stands in for it, as it does at a start. A later directory
-        // without it belongs to a database.
+        // 0.1.0 did not store the initial state, so the given one stands in for it, as it does at a
+        // start. A later directory without it belongs to a database.
         let has_initial = positions.is_empty() && matches!(self.disk(), Ok(None))
             || self.dir.open(founding::NAME).is_ok();
         positions.retain(|position| !is_empty(*position));
@@ -286,7 +289,8 @@ impl<S: Storage> Replay<S> {
         self.history.contains(position).then_some(position.index)
     }
 
-    /// An image of the state, from which a new cluster can bootstrap, and what speaks against doing that.
+    /// An image of the state, from which a new cluster can bootstrap, and what speaks against doing
+    /// that.
     pub fn backup(&self) -> io::Result<(WriteImage, Vec<ReplayWarning>)> {
         self.check_intact().map_err(io::Error::other)?;
         self.check_usable().map_err(io::Error::other)?;

@@ -21,10 +21,11 @@ use crate::stamp::Stamp;
 pub enum ReplayWarning {
     /// The directory shows that a member has applied this entry, which the backup omits.
     LaterEntryApplied(LogIndex),
-    /// The backup omits a command of this entry, for which its sender no longer waited. So the command was acknowledged, unless the sender had
-    /// abandoned it.
+    /// The backup omits a command of this entry, for which its sender no longer waited. So the
+    /// command was acknowledged, unless the sender had abandoned it.
     LaterCommandFinished(LogIndex),
-    /// The backup includes entries from this one on, which the directory does not show as committed.
+    /// The backup includes entries from this one on, which the directory does not show as
+    /// committed.
     Unconfirmed(LogIndex),
     /// The log cannot be read from this entry on.
     Damaged(LogIndex),
@@ -67,8 +68,9 @@ impl fmt::Display for ReplayWarning {
     }
 }
 
-/// The backup includes the entries up to `through`. `has_run` says whether it includes the command with this number in its session.
-/// The member itself has applied at least the entries up to `applied`.
+/// The backup includes the entries up to `through`. `has_run` says whether it includes the command
+/// with this number in its session. The member itself has applied at least the entries up to
+/// `applied`.
 pub(super) fn warnings(
     history: &History,
     through: LogIndex,

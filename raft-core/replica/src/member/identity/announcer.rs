@@ -1,7 +1,8 @@
 //! Decides when to send handshakes.
 //!
-//! Handshakes are datagrams and may be lost, so they are repeated instead of acknowledged. Members that agree send one every few election
-//! timeouts. While something is unsettled, a member sends one with each heartbeat interval, and asks for a response.
+//! Handshakes are datagrams and may be lost, so they are repeated instead of acknowledged. Members
+//! that agree send one every few election timeouts. While something is unsettled, a member sends
+//! one with each heartbeat interval, and asks for a response.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -30,7 +31,8 @@ pub(super) struct Announcer {
     last_broadcast: Option<Duration>,
     /// When the unsettled peers were last asked for a response.
     last_request: Duration,
-    /// The divergence status that was announced last. The peers must learn of a change before the next comparison.
+    /// The divergence status that was announced last. The peers must learn of a change before the
+    /// next comparison.
     divergence_status: DivergenceStatus,
 }
 
@@ -55,7 +57,8 @@ impl Announcer {
         self.last_broadcast = None;
     }
 
-    /// Sends the handshakes that are due. Returns when the next ones are, or `None` if the next election timeout is early enough.
+    /// Sends the handshakes that are due. Returns when the next ones are, or `None` if the next
+    /// election timeout is early enough.
     pub(super) fn send(
         &mut self,
         cx: &mut Context,
@@ -116,8 +119,9 @@ impl Announcer {
     }
 }
 
-/// Whether this process has since said that it is leaving. If the older handshake replaced that one, the leader would count on a voter
-/// that it has already released. A process that stays for longer is a clone of its memory, and is believed again.
+/// Whether this process has since said that it is leaving. If the older handshake replaced that
+/// one, the leader would count on a voter that it has already released. A process that stays for
+/// longer is a clone of its memory, and is believed again.
 fn is_overtaken(cx: &Context, from: NodeId, handshake: &Handshake) -> bool {
     cx.handshakes.get(&from).is_some_and(|(known, at)| {
         known.is_leaving()

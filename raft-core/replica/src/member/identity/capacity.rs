@@ -1,5 +1,5 @@
-//! Measures how much a disk that asks to rejoin could hold. Its handshakes report that, so that the leader does not remove an intact
-//! disk in favour of one that is too small for the state.
+//! Measures how much a disk that asks to rejoin could hold. Its handshakes report that, so that the
+//! leader does not remove an intact disk in favour of one that is too small for the state.
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ impl Capacity {
         self.bytes
     }
 
-    /// Call this while the disk is not admitted. Its own files count as free space if they belong to the cluster that it asks.
+    /// Call this while the disk is not admitted. Its own files count as free space if they belong
+    /// to the cluster that it asks.
     pub(super) fn poll(&mut self, cx: &mut Context) {
         let cluster_id = cx.handshakes.values().find_map(|(handshake, _)| {
             handshake
@@ -44,8 +45,9 @@ impl Capacity {
         }
     }
 
-    /// The leader expects one disk for an export, the database and the reserve. A database that reports its free space may have a disk
-    /// of its own, so that the directory needs space for only one of the two copies. But it may also share a quota with the directory.
+    /// The leader expects one disk for an export, the database and the reserve. A database that
+    /// reports its free space may have a disk of its own, so that the directory needs space for
+    /// only one of the two copies. But it may also share a quota with the directory.
     pub(crate) fn database_measured(&mut self, cx: &Context, free: Option<u64>) {
         let export = self
             .directory

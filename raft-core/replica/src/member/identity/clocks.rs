@@ -1,7 +1,8 @@
 //! Warns if the wall clocks of the members differ.
 //!
-//! Raft and the leases use only monotonic clocks. But the member that receives an absolute expiry time converts it to a duration with its
-//! own wall clock, so a key lives too long or too briefly by that clock's error. Each handshake therefore carries its sender's time.
+//! Raft and the leases use only monotonic clocks. But the member that receives an absolute expiry
+//! time converts it to a duration with its own wall clock, so a key lives too long or too briefly
+//! by that clock's error. Each handshake therefore carries its sender's time.
 
 use std::time::Duration;
 
@@ -42,7 +43,8 @@ impl Clocks {
         let peer = from.0;
         let timeout = cx.election_timeout();
         let difference = Duration::from_millis(theirs.abs_diff(own));
-        // The handshake's travel time makes the peer seem behind. On a link that works, it is less than an election timeout.
+        // The handshake's travel time makes the peer seem behind. On a link that works, it is less
+        // than an election timeout.
         let (skew, peer_is) = if theirs > own {
             (difference, "ahead")
         } else {

@@ -1,10 +1,14 @@
-//! Keeps a data directory that was copied file by file out of elections, until it is known to be current.
+//! Keeps a data directory that was copied file by file out of elections, until it is known to be
+//! current.
 //!
-//! After an ordinary [restart](super::restart), a voter waits only briefly for the handshakes that would show an old copy, because a voter
-//! may be down for good. But if the [birth time](crate::files::disk_record) of its files proves that they were copied, they may be a
-//! backup, and the silent voter may be the only one that has the later writes. So such a member neither votes nor campaigns until
+//! After an ordinary [restart](super::restart), a voter waits only briefly for the handshakes that
+//! would show an old copy, because a voter may be down for good. But if the [birth
+//! time](crate::files::disk_record) of its files proves that they were copied, they may be a
+//! backup, and the silent voter may be the only one that has the later writes. So such a member
+//! neither votes nor campaigns until
 //!
-//! - it has a handshake from every other voter, none of which has [seen a later disk](super::rollback);
+//! - it has a handshake from every other voter, none of which has [seen a later
+//!   disk](super::rollback);
 //! - it has caught up with a leader, and so has every committed entry; or
 //! - the operator declares that the copy is current.
 //!
@@ -23,8 +27,8 @@ impl Admission {
         self.rollback.is_copy() && self.disk_identity.is_admitted()
     }
 
-    /// A voter that such a member has yet to hear. Neither an empty disk nor a directory of another cluster counts, because the right one may
-    /// return, as after a failed mount.
+    /// A voter that such a member has yet to hear. Neither an empty disk nor a directory of another
+    /// cluster counts, because the right one may return, as after a failed mount.
     pub(super) fn awaited_voter(&self, cx: &Context) -> Option<NodeId> {
         let is_heard = |id: &NodeId| {
             let theirs = cx
@@ -39,7 +43,8 @@ impl Admission {
         voters.find(|id| *id != cx.id && !is_heard(id))
     }
 
-    /// Ends the wait if the peers have shown that the copy is current. A node without a log does not know the voters yet.
+    /// Ends the wait if the peers have shown that the copy is current. A node without a log does
+    /// not know the voters yet.
     pub(crate) fn check_copy(&mut self, cx: &Context, is_caught_up: impl FnOnce() -> bool) {
         if !self.is_waiting_copy() || cx.is_joining() {
             return;
@@ -63,8 +68,8 @@ impl Admission {
         self.wake();
     }
 
-    /// Whether a message is dropped because of this wait, or that of a restart. A copy does not even help with a leadership transfer,
-    /// because it may have forgotten a vote in that term.
+    /// Whether a message is dropped because of this wait, or that of a restart. A copy does not
+    /// even help with a leadership transfer, because it may have forgotten a vote in that term.
     pub(crate) fn holds_back(&mut self, cx: &Context, message: &Message) -> bool {
         let is_election = matches!(
             message,

@@ -103,8 +103,9 @@ impl Admission {
         }
     }
 
-    /// Whether a handshake to or from a read replica only shows that its sender still runs, so that the next step can wait for the
-    /// next election timeout. A step looks at all members, so taking one for each handshake would cost the square of their number.
+    /// Whether a handshake to or from a read replica only shows that its sender still runs, so that
+    /// the next step can wait for the next election timeout. A step looks at all members, so taking
+    /// one for each handshake would cost the square of their number.
     fn is_routine(&self, cx: &Context, book: &AddressBook, from: NodeId, new: &Handshake) -> bool {
         let is_repeated = |old: &Handshake| {
             old.process_id() == new.process_id() && old.disk_identity == new.disk_identity
@@ -130,7 +131,8 @@ impl Admission {
         })
     }
 
-    /// Whether a listed peer's cluster is running without this node, and must not overwrite its state. A stranger stops no node.
+    /// Whether a listed peer's cluster is running without this node, and must not overwrite its
+    /// state. A stranger stops no node.
     fn would_be_overwritten(&self, cx: &Context, from: NodeId, handshake: &Handshake) -> bool {
         let theirs = &handshake.disk_identity;
         let is_initial_member = self.disk_identity.status == DiskStatus::Empty
@@ -144,7 +146,8 @@ impl Admission {
             && successors::rival(cx, theirs).is_none()
     }
 
-    /// The disks that have recently asked to join this cluster, and that respond at the address of their node id.
+    /// The disks that have recently asked to join this cluster, and that respond at the address of
+    /// their node id.
     pub(crate) fn rejoin_requests(&self, cx: &Context) -> RejoinRequests {
         let is_valid = |handshake: &Handshake, at| {
             handshake.asks_to_join

@@ -1,6 +1,7 @@
 //! Prevents a bootstrap while the listed nodes have different initial states.
 //!
-//! The first state in the log wins, so two nodes that were started empty could otherwise outvote the one that was given the data.
+//! The first state in the log wins, so two nodes that were started empty could otherwise outvote
+//! the one that was given the data.
 
 use std::collections::BTreeSet;
 

@@ -1,56 +1,73 @@
-//! Decides whether this data directory may take part in Raft: bootstrap, self-healing, and the detection of old copies.
+//! Decides whether this data directory may take part in Raft: bootstrap, self-healing, and the
+//! detection of old copies.
 //!
 //! # The problem
 //!
-//! Raft assumes that a voter never forgets a vote or an acknowledged entry. A node whose directory is empty, damaged or restored from an
-//! old copy has forgotten both. If it simply returned under its node id, it could vote twice in one term, or help a lagging node to win
-//! an election and erase committed entries. An empty node also cannot tell a new cluster from one whose data it has lost.
+//! Raft assumes that a voter never forgets a vote or an acknowledged entry. A node whose directory
+//! is empty, damaged or restored from an old copy has forgotten both. If it simply returned under
+//! its node id, it could vote twice in one term, or help a lagging node to win an election and
+//! erase committed entries. An empty node also cannot tell a new cluster from one whose data it has
+//! lost.
 //!
 //! # The approach
 //!
-//! The member treats such a directory as a *different node* that happens to have the same node id, and hides this from the core:
+//! The member treats such a directory as a *different node* that happens to have the same node id,
+//! and hides this from the core:
 //!
 //! - Every directory has a random *disk id*.
 //! - The *bootstrap record* lists the first disk of each node id. Its hash is the *cluster id*.
-//! - The log holds an *incarnation* for each node id, which rises whenever that id moves to a new disk.
+//! - The log holds an *incarnation* for each node id, which rises whenever that id moves to a new
+//!   disk.
 //!
-//! Members exchange these facts in [handshakes](super::wire::handshake). Every other packet has a [header](super::wire::header) with the
-//! cluster id and the incarnations of both ends, and the [gate](super::gate) drops it if it comes from another cluster or a
-//! replaced disk, or is addressed to another incarnation.
+//! Members exchange these facts in [handshakes](super::wire::handshake). Every other packet has a
+//! [header](super::wire::header) with the cluster id and the incarnations of both ends, and the
+//! [gate](super::gate) drops it if it comes from another cluster or a replaced disk, or is
+//! addressed to another incarnation.
 //!
-//! A disk is *admitted* once the bootstrap record or a committed incarnation names it. Until then, its member takes no part in Raft, and
-//! only sends handshakes. If all configured nodes are empty, they bootstrap. Otherwise, with `Start::Auto`, its handshakes ask to rejoin.
+//! A disk is *admitted* once the bootstrap record or a committed incarnation names it. Until then,
+//! its member takes no part in Raft, and only sends handshakes. If all configured nodes are empty,
+//! they bootstrap. Otherwise, with `Start::Auto`, its handshakes ask to rejoin.
 //!
-//! The [leader](super::membership::healer) then removes the node id from the membership, commits its next incarnation, adds it as a
-//! learner, and promotes it when it has caught up. To Raft this is an ordinary removal followed by an ordinary addition, so it needs a
-//! majority of the previous voters, and that majority holds every committed entry.
+//! The [leader](super::membership::healer) then removes the node id from the membership, commits
+//! its next incarnation, adds it as a learner, and promotes it when it has caught up. To Raft this
+//! is an ordinary removal followed by an ordinary addition, so it needs a majority of the previous
+//! voters, and that majority holds every committed entry.
 //!
 //! # The invariants
 //!
 //! 1. A handshake reports only what is on stable storage, so no crash can take it back.
-//! 2. A node bootstraps only when *all* configured nodes are empty and report the same bootstrap record. These nodes are a majority of the
-//!    voters, so a wiped minority cannot start a second cluster.
-//! 3. The incarnation of a node id rises only while that id is not a member, and a disk is admitted only after its incarnation is
-//!    committed. So no membership contains two disks of one id, and no other leader can give the same incarnation to another disk.
-//! 4. A member counts votes and acknowledgements only from the incarnation in its own log. So a member that lags cannot take the
-//!    replacement's vote for that of the previous disk.
-//! 5. A replacement installs no snapshot from before its incarnation, in which it would find itself as a voter.
-//! 6. The previous disk never receives the entry that raises the incarnation, and that entry is committed before the replacement can
-//!    campaign. From then on, the previous disk's log is too short to win an election.
-//! 7. A member keeps the files of a refused directory at least until their own cluster has admitted it again, and never heals one that
-//!    may hold the only copy of acknowledged writes.
-//! 8. The core sees no message of a process whose handshake this member has not checked, and none of an [`outdated`] release.
-//!    Frames do not name their process, so there the sender waits: no leader is elected, and an only voter serves no peer, without handshakes.
-//! 9. A process at an unconfigured address takes part only if it [succeeds](moves) one that has stopped in order.
-//! 10. A member with entries stops or gives up its disk only on the word of a disk that it [trusts](trust). A
-//!     [recovered cluster](successors) must also respond at the address of a current member.
+//! 2. A node bootstraps only when *all* configured nodes are empty and report the same bootstrap
+//!    record. These nodes are a majority of the voters, so a wiped minority cannot start a second
+//!    cluster.
+//! 3. The incarnation of a node id rises only while that id is not a member, and a disk is admitted
+//!    only after its incarnation is committed. So no membership contains two disks of one id, and
+//!    no other leader can give the same incarnation to another disk.
+//! 4. A member counts votes and acknowledgements only from the incarnation in its own log. So a
+//!    member that lags cannot take the replacement's vote for that of the previous disk.
+//! 5. A replacement installs no snapshot from before its incarnation, in which it would find itself
+//!    as a voter.
+//! 6. The previous disk never receives the entry that raises the incarnation, and that entry is
+//!    committed before the replacement can campaign. From then on, the previous disk's log is too
+//!    short to win an election.
+//! 7. A member keeps the files of a refused directory at least until their own cluster has admitted
+//!    it again, and never heals one that may hold the only copy of acknowledged writes.
+//! 8. The core sees no message of a process whose handshake this member has not checked, and none
+//!    of an [`outdated`] release. Frames do not name their process, so there the sender waits: no
+//!    leader is elected, and an only voter serves no peer, without handshakes.
+//! 9. A process at an unconfigured address takes part only if it [succeeds](moves) one that has
+//!    stopped in order.
+//! 10. A member with entries stops or gives up its disk only on the word of a disk that it
+//!     [trusts](trust). A [recovered cluster](successors) must also respond at the address of a
+//!     current member.
 //! 11. A node joins no cluster that would [`overwrite`] a state of another origin.
 //! 12. Empty nodes bootstrap only if their [`initial_states`] are equal.
 //!
-//! An old copy has the right disk id, so these rules do not stop it. [`rollback`], [`restart`] and [`copies`] stop most old copies,
-//! and [`lost_writes`] limits the damage of the others. `docs/internals/healing.md` in raft-core lists what remains undetected.
+//! An old copy has the right disk id, so these rules do not stop it. [`rollback`], [`restart`] and
+//! [`copies`] stop most old copies, and [`lost_writes`] limits the damage of the others.
+//! `docs/internals/healing.md` in raft-core lists what remains undetected.
 //!
-//! [`Admission`] holds the state. The pure functions in [`rules`] decide, and [`transitions`] carries their decisions out.
+//! [`Admission`] holds the state. The pure functions in [`rules`] decide, and [`transitions`]
+//! carries their decisions out.
 
 mod announcer;
 pub(super) mod capacity;
@@ -149,7 +166,8 @@ pub(crate) struct OwnLog {
 /// A change of the disk's identity that is decided but not complete.
 enum Pending {
     Nothing,
-    /// Another disk with this `attempt` has outranked this one in the bootstrap. The member starts over as a new disk at time `at`.
+    /// Another disk with this `attempt` has outranked this one in the bootstrap. The member starts
+    /// over as a new disk at time `at`.
     Outranked {
         at: Duration,
         attempt: u32,
@@ -167,7 +185,8 @@ pub(crate) enum Route {
     Detour,
 }
 
-/// The member must replace its core by one with an empty log. It holds the initial members, or `None` for a node that joins.
+/// The member must replace its core by one with an empty log. It holds the initial members, or
+/// `None` for a node that joins.
 #[must_use]
 pub(crate) struct NewCore(pub(crate) Option<Membership>);
 
@@ -186,7 +205,8 @@ fn local_node<'a>(cx: &Context, disk_identity: &'a DiskIdentity) -> LocalNode<'a
     }
 }
 
-/// The nodes with which an empty member bootstraps. A restart continues with those of its first start.
+/// The nodes with which an empty member bootstraps. A restart continues with those of its first
+/// start.
 fn initial_ids(cx: &Context, own: &DiskIdentity) -> BTreeSet<NodeId> {
     match cx.settings.start {
         Start::Auto | Start::Found => listed_ids(&cx.settings),
@@ -280,7 +300,8 @@ impl Admission {
         initial_states::find_difference(cx, &listed, self.initial_state)
     }
 
-    /// Whether this node was started to join, and does not know yet that its cluster may overwrite its state.
+    /// Whether this node was started to join, and does not know yet that its cluster may overwrite
+    /// its state.
     pub(crate) fn protects_state(&self, cx: &Context) -> bool {
         cx.is_joining() && !self.origin.allows(cx.id, &self.disk_identity)
     }
@@ -314,7 +335,8 @@ impl Admission {
         }
     }
 
-    /// Updates the member's progress. Call it before [`receive`](Self::receive) and [`poll`](Self::poll).
+    /// Updates the member's progress. Call it before [`receive`](Self::receive) and
+    /// [`poll`](Self::poll).
     pub(crate) fn on_log(&mut self, own: OwnLog, applied: LogIndex) {
         self.own = own;
         if applied > LogIndex(0) {
@@ -333,7 +355,8 @@ impl Admission {
         self.wake();
     }
 
-    /// Fences a follower that has lost acknowledged entries, so that its votes stop counting. The next handshake informs it.
+    /// Fences a follower that has lost acknowledged entries, so that its votes stop counting. The
+    /// next handshake informs it.
     pub(crate) fn entries_lost(&mut self, cx: &mut Context, follower: NodeId) {
         cx.gate.fence(follower);
         self.wake();
@@ -361,13 +384,15 @@ impl Admission {
         is_certain.then(|| self.stop_permanently(cx, state_writer, DiskStatus::Diverged, error))
     }
 
-    /// A node of a former or a recovered cluster runs at another address than the one that this member has for its id.
+    /// A node of a former or a recovered cluster runs at another address than the one that this
+    /// member has for its id.
     pub(crate) fn stranger_heard(&mut self, cx: &Context, id: NodeId) {
         self.warnings.stranger_heard(cx, id);
         self.listen_for_clusters(cx);
     }
 
-    /// Takes the next step. Do not call it while the state file is being written: a handshake must report only durable state.
+    /// Takes the next step. Do not call it while the state file is being written: a handshake must
+    /// report only durable state.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context,
@@ -411,8 +436,8 @@ impl Admission {
         Ok(new_core)
     }
 
-    /// The decision that needs no new handshake: an empty member continues its bootstrap, and any other one compares its state file with
-    /// its log.
+    /// The decision that needs no new handshake: an empty member continues its bootstrap, and any
+    /// other one compares its state file with its log.
     fn check_local_state(&mut self, cx: &Context, book: &AddressBook) -> Option<Decision> {
         let local = local_node(cx, &self.disk_identity);
         if self.disk_identity.status == DiskStatus::Empty {

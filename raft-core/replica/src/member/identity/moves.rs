@@ -1,13 +1,16 @@
 //! Decides which peers may be reached at an address that is not theirs yet, through a *detour*.
 //!
-//! The configured address says which machine is the member. But a restarted pod has a new IP address, and DNS caches keep the old one for
-//! a while. A clone looks the same to the network, so only one process may use a detour: the successor of one that has stopped in order.
+//! The configured address says which machine is the member. But a restarted pod has a new IP
+//! address, and DNS caches keep the old one for a while. A clone looks the same to the network, so
+//! only one process may use a detour: the successor of one that has stopped in order.
 //!
-//! A process announces its stop in a last handshake, and writes its random number into the file `disk`. Its successor names that number.
-//! No copy from before the stop knows it, and an empty or replaced disk does not either.
+//! A process announces its stop in a last handshake, and writes its random number into the file
+//! `disk`. Its successor names that number. No copy from before the stop knows it, and an empty or
+//! replaced disk does not either.
 //!
-//! A detour is only for a peer that is configured by name, and nobody heals or joins through one. A member that does not know a node at all
-//! needs none: it reaches that node at the address that it announces.
+//! A detour is only for a peer that is configured by name, and nobody heals or joins through one. A
+//! member that does not know a node at all needs none: it reaches that node at the address that it
+//! announces.
 
 use std::time::Duration;
 
@@ -48,8 +51,8 @@ impl Moves {
         self.0.keys().copied()
     }
 
-    /// Whether a handshake that has come through a detour counts. If another host has sent it, that detour ends. The next list of
-    /// peers allows a new one, for the successor.
+    /// Whether a handshake that has come through a detour counts. If another host has sent it, that
+    /// detour ends. The next list of peers allows a new one, for the successor.
     pub(super) fn admit(
         &self,
         cx: &mut Context,
@@ -96,8 +99,8 @@ impl Moves {
         self.0.remove(&id);
     }
 
-    /// Sees each handshake of an admitted disk of this cluster. The announcement of a stop may overtake earlier handshakes of
-    /// the same process, so those are ignored for `delay`.
+    /// Sees each handshake of an admitted disk of this cluster. The announcement of a stop may
+    /// overtake earlier handshakes of the same process, so those are ignored for `delay`.
     pub(crate) fn on_handshake(
         &mut self,
         now: Duration,
@@ -145,8 +148,8 @@ impl Moves {
         }
     }
 
-    /// Ends detours, and forgets nodes that are not peers. A stopped process is ignored once its last packets have had `delay` to arrive,
-    /// because it may live on in a clone of its memory.
+    /// Ends detours, and forgets nodes that are not peers. A stopped process is ignored once its
+    /// last packets have had `delay` to arrive, because it may live on in a clone of its memory.
     pub(crate) fn expire(
         &mut self,
         now: Duration,

@@ -1,7 +1,9 @@
-//! Keeps out the peers whose protocol is older than [`Level::OWN`], and tells the operator how to upgrade them.
+//! Keeps out the peers whose protocol is older than [`Level::OWN`], and tells the operator how to
+//! upgrade them.
 //!
-//! This member would send them messages that they drop or misread, so the cluster would fail in ways that name no cause. Most show their
-//! level in their handshakes. The oldest release sends none, so a packet without a header passes only after its sender's handshake.
+//! This member would send them messages that they drop or misread, so the cluster would fail in
+//! ways that name no cause. Most show their level in their handshakes. The oldest release sends
+//! none, so a packet without a header passes only after its sender's handshake.
 
 use std::time::Duration;
 

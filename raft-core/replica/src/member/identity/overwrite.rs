@@ -1,18 +1,21 @@
 //! Decides whether a cluster may overwrite the state with which a node was started.
 //!
-//! A node that joins or heals receives the cluster's state. The files of its data directory are set aside first, but the files of a state
-//! machine on disk cannot be, and they may be the only copy of another application's data. So they are overwritten only if they are known
-//! to come from that cluster, or to hold no data.
+//! A node that joins or heals receives the cluster's state. The files of its data directory are set
+//! aside first, but the files of a state machine on disk cannot be, and they may be the only copy
+//! of another application's data. So they are overwritten only if they are known to come from that
+//! cluster, or to hold no data.
 //!
-//! The invariant is that a node asks no cluster to admit it, and accepts no packet of one, before its [`StateOrigin`] allows that cluster.
+//! The invariant is that a node asks no cluster to admit it, and accepts no packet of one, before
+//! its [`StateOrigin`] allows that cluster.
 //!
-//! The progress that a state machine saves names the disk id of its directory, and the cluster id. A restart that finds another disk id
-//! fails and overwrites nothing, and progress beyond the log counts as an old copy. A node whose state has applied entries never
-//! bootstraps.
+//! The progress that a state machine saves names the disk id of its directory, and the cluster id.
+//! A restart that finds another disk id fails and overwrites nothing, and progress beyond the log
+//! counts as an old copy. A node whose state has applied entries never bootstraps.
 //!
-//! Progress that was saved before the cluster had its id has no cluster id. It qualifies if its disk id is that of the data directory, or
-//! the one that the cluster records for this node. The cluster forgets a replaced disk, so such a node may be refused if it restarts in the
-//! middle of its healing.
+//! Progress that was saved before the cluster had its id has no cluster id. It qualifies if its
+//! disk id is that of the data directory, or the one that the cluster records for this node. The
+//! cluster forgets a replaced disk, so such a node may be refused if it restarts in the middle of
+//! its healing.
 
 use raft_core::NodeId;
 
@@ -22,15 +25,18 @@ use crate::member::wire::handshake::Handshake;
 /// Where the state of a node comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StateOrigin {
-    /// Overwriting it loses nothing: it is in memory, says that it is empty, or belongs to the cluster of the data directory.
+    /// Overwriting it loses nothing: it is in memory, says that it is empty, or belongs to the
+    /// cluster of the data directory.
     Replaceable,
     /// It has applied entries of the cluster with this id.
     Cluster(u64),
-    /// It has applied entries on this disk, and its progress names no cluster. Releases before 0.1.4 save none.
+    /// It has applied entries on this disk, and its progress names no cluster. Releases before
+    /// 0.1.4 save none.
     Disk(DiskId),
     /// It has applied nothing, and may hold data.
     OwnData,
-    /// It was the initial state of a bootstrap, and was never compared with that of the other members.
+    /// It was the initial state of a bootstrap, and was never compared with that of the other
+    /// members.
     Bootstrapped,
     /// It was restored from a backup, which the operator would not expect to be dropped.
     Backup { is_on_disk: bool },
@@ -57,7 +63,8 @@ impl StateOrigin {
     pub(crate) fn allows(self, id: NodeId, member: &DiskIdentity) -> bool {
         match self {
             StateOrigin::Cluster(own) => member.cluster_id == Some(own),
-            // The bootstrap record may still be provisional. A recovery leaves only the survivor's disk in it.
+            // The bootstrap record may still be provisional. A recovery leaves only the survivor's
+            // disk in it.
             StateOrigin::Disk(disk) => {
                 disk != DiskId::NONE && member.bootstrap.disk(id) == Some(disk)
             }
@@ -65,7 +72,8 @@ impl StateOrigin {
         }
     }
 
-    /// Remembers the cluster that a handshake shows the state to come from. That cluster forgets the disk when it admits the new one.
+    /// Remembers the cluster that a handshake shows the state to come from. That cluster forgets
+    /// the disk when it admits the new one.
     pub(super) fn on_handshake(&mut self, id: NodeId, handshake: &Handshake) {
         let theirs = &handshake.disk_identity;
         let (StateOrigin::Disk(disk), Some(cluster_id)) = (*self, theirs.cluster_id) else {

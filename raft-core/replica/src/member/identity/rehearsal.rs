@@ -1,10 +1,12 @@
 //! Keeps a rehearsal from running the real program beside the cluster that it was copied from.
 //!
-//! A recovery raises the term to the Unix time. If a rehearsal's volume is attached to a production host, one run of that host's program
-//! or hook would store this term in every system that checks fencing tokens, and they would then reject the real leaders. So after each
-//! start, a rehearsal first listens for other clusters. Once it has heard one, it runs nothing until it is restarted.
+//! A recovery raises the term to the Unix time. If a rehearsal's volume is attached to a production
+//! host, one run of that host's program or hook would store this term in every system that checks
+//! fencing tokens, and they would then reject the real leaders. So after each start, a rehearsal
+//! first listens for other clusters. Once it has heard one, it runs nothing until it is restarted.
 //!
-//! Any other cluster with the same name and key counts, because production may itself have been recovered or restored since the copy.
+//! Any other cluster with the same name and key counts, because production may itself have been
+//! recovered or restored since the copy.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Gives a newly admitted disk an empty log, and moves its previous files to `aside/`.
 //!
-//! The stages run one after the other. The old files are gone before the state file says "admitted", so that they are never used under
-//! the new identity. After a crash between any two stages, the next start repeats or completes the reset.
+//! The stages run one after the other. The old files are gone before the state file says
+//! "admitted", so that they are never used under the new identity. After a crash between any two
+//! stages, the next start repeats or completes the reset.
 
 use std::time::Duration;
 
@@ -32,7 +33,8 @@ pub(super) struct DiskReset {
 enum Stage {
     /// Waits for the jobs that still use the previous files.
     Drain,
-    /// Writes the disk id into a database. An initial member could not tell its own from a foreign one otherwise.
+    /// Writes the disk id into a database. An initial member could not tell its own from a foreign
+    /// one otherwise.
     BindDatabase,
     SetAside,
     SaveIdentity,

@@ -1,7 +1,8 @@
 //! Keeps a restarted voter out of elections until it has a handshake from every other voter.
 //!
-//! Its disk may be an old copy, and any peer may be the only one that can show this. The wait is bounded, because a voter may be down for
-//! good. A directory that is known to be a [copy](super::copies) waits without a bound.
+//! Its disk may be an old copy, and any peer may be the only one that can show this. The wait is
+//! bounded, because a voter may be down for good. A directory that is known to be a
+//! [copy](super::copies) waits without a bound.
 
 use std::time::Duration;
 

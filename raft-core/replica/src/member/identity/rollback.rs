@@ -1,9 +1,11 @@
-//! Detects a data directory that was restored from an old copy. It has the right disk id, but has forgotten entries and votes, so it
-//! could elect a leader that is missing acknowledged writes.
+//! Detects a data directory that was restored from an old copy. It has the right disk id, but has
+//! forgotten entries and votes, so it could elect a leader that is missing acknowledged writes.
 //!
-//! Each disk has a counter that rises after its log, term or vote has changed. A member announces a value only when it is synced, and
-//! its peers store the highest one. So no crash can take a disk below a value that a peer has seen: only an old copy can. The counter
-//! rises at most once a second. A node whose counter went back is ignored, and gives up its disk when a peer tells it so.
+//! Each disk has a counter that rises after its log, term or vote has changed. A member announces a
+//! value only when it is synced, and its peers store the highest one. So no crash can take a disk
+//! below a value that a peer has seen: only an old copy can. The counter rises at most once a
+//! second. A node whose counter went back is ignored, and gives up its disk when a peer tells it
+//! so.
 
 use std::time::Duration;
 
@@ -41,8 +43,9 @@ enum Writer {
 }
 
 impl Counter {
-    /// Whether this disk is older than a peer has seen it. A value from an earlier process is compared with the start of this one,
-    /// because an old copy that runs for a while counts up again.
+    /// Whether this disk is older than a peer has seen it. A value from an earlier process is
+    /// compared with the start of this one, because an old copy that runs for a while counts up
+    /// again.
     pub(super) fn is_behind(&self, seen: &Sighting) -> bool {
         let reached = if seen.process == self.now.process {
             self.now.counter
@@ -102,8 +105,9 @@ impl Rollback {
         self.wanted.peers.get(&peer).copied()
     }
 
-    /// Remembers a peer's counter, unless the peer has restarted with a lower one. Returns whether it has. A lower counter from the same
-    /// process is almost always a delayed handshake, so that case is left to the peer, which can tell for certain.
+    /// Remembers a peer's counter, unless the peer has restarted with a lower one. Returns whether
+    /// it has. A lower counter from the same process is almost always a delayed handshake, so that
+    /// case is left to the peer, which can tell for certain.
     pub(super) fn went_back(&mut self, peer: NodeId, counter: &Counter) -> bool {
         let seen = self.wanted.peers.entry(peer).or_insert(counter.now);
         if seen.process != counter.now.process && counter.is_behind(seen) {
@@ -124,7 +128,8 @@ impl Rollback {
         self.wanted.is_copy
     }
 
-    /// An idle writer stores this without the usual delay, because a crash before that would bring the wait back.
+    /// An idle writer stores this without the usual delay, because a crash before that would bring
+    /// the wait back.
     pub(super) fn copy_is_current(&mut self) {
         self.wanted.is_copy = false;
         if let Writer::Idle { not_before } = &mut self.writer {

@@ -1,4 +1,5 @@
-//! The rules of bootstrap and self-healing, as pure functions from a handshake or the log to a [`Decision`].
+//! The rules of bootstrap and self-healing, as pure functions from a handshake or the log to a
+//! [`Decision`].
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,8 @@ use crate::member::wire::handshake::{Handshake, Handshakes};
 use crate::member::wire::incarnations::{Incarnations, Leaving, Origin};
 use crate::member::wire::recovery;
 
-/// The size limit of a provisional bootstrap record. Members that leave before there is a cluster id stay in it.
+/// The size limit of a provisional bootstrap record. Members that leave before there is a cluster
+/// id stay in it.
 const MAX_PROVISIONAL_DISKS: usize = 2 * Membership::MAX_MEMBERS;
 
 /// What the rules need to know about this member.
@@ -39,8 +41,9 @@ pub(super) enum Decision {
     Save(DiskIdentity),
     /// The disk is admitted with this identity, and needs an empty log.
     CreateLog(DiskIdentity),
-    /// Another disk has a higher rank for this node id, so start over with a later attempt.
-    /// This happens only while the log has no entries, so nothing is lost. The member keeps its initial state.
+    /// Another disk has a higher rank for this node id, so start over with a later attempt. This
+    /// happens only while the log has no entries, so nothing is lost. The member keeps its initial
+    /// state.
     Outranked { attempt: u32 },
     /// This directory must never vote again.
     GiveUpDisk(Unfit),
@@ -55,7 +58,8 @@ pub(super) enum Decision {
 }
 
 impl Decision {
-    /// Whether this makes the node a member of a running cluster, as opposed to an initial member of a new one.
+    /// Whether this makes the node a member of a running cluster, as opposed to an initial member
+    /// of a new one.
     pub(super) fn joins(&self, id: NodeId) -> bool {
         matches!(self, Decision::CreateLog(record) if !record.is_initial_disk(id))
     }
@@ -131,7 +135,8 @@ impl LocalNode<'_> {
         }
     }
 
-    /// Compares the state file with the latest and the committed incarnations in the log, and adopts a committed cluster id.
+    /// Compares the state file with the latest and the committed incarnations in the log, and
+    /// adopts a committed cluster id.
     pub(super) fn on_log(
         &self,
         latest: Option<&Incarnations>,
@@ -157,8 +162,9 @@ impl LocalNode<'_> {
         Some(Decision::Save(next))
     }
 
-    /// The next step of an empty member. It bootstraps when the disks of all configured node ids have sent the record that it has stored.
-    /// A majority would not do: the missing node may be the only one that still has the data of an existing cluster.
+    /// The next step of an empty member. It bootstraps when the disks of all configured node ids
+    /// have sent the record that it has stored. A majority would not do: the missing node may be
+    /// the only one that still has the data of an existing cluster.
     pub(super) fn bootstrap(
         &self,
         configured: &BTreeSet<NodeId>,
@@ -202,7 +208,8 @@ impl LocalNode<'_> {
         })
     }
 
-    /// Keeps the higher rank for each node id. Ranks only rise, so the records of all empty members converge.
+    /// Keeps the higher rank for each node id. Ranks only rise, so the records of all empty members
+    /// converge.
     fn merge_ranks(&self, theirs: &BootstrapRecord) -> Decision {
         let mut merged = self.disk_identity.clone();
         for (id, rank) in &mut merged.bootstrap.0 {
@@ -226,8 +233,9 @@ impl LocalNode<'_> {
         })
     }
 
-    /// Follows a peer that has already bootstrapped with this disk. This member may have missed the last handshake of a disk that is gone.
-    /// It trusts only the disk in its own record, because two disks with the sender's node id could otherwise each win a majority.
+    /// Follows a peer that has already bootstrapped with this disk. This member may have missed the
+    /// last handshake of a disk that is gone. It trusts only the disk in its own record, because
+    /// two disks with the sender's node id could otherwise each win a majority.
     fn finished_bootstrap(&self, from: NodeId, theirs: &DiskIdentity) -> Option<DiskIdentity> {
         let is_trusted = self.disk_identity.bootstrap.disk(from) == Some(theirs.disk_id());
         self.as_initial_disk(theirs).filter(|_| is_trusted)
@@ -240,12 +248,14 @@ impl LocalNode<'_> {
         is_named.then(|| self.adopt(theirs, 0, LogPosition::default()))
     }
 
-    /// This disk's identity in the sender's cluster, if that has committed an incarnation for this disk.
+    /// This disk's identity in the sender's cluster, if that has committed an incarnation for this
+    /// disk.
     fn as_admitted_disk(&self, handshake: &Handshake) -> Option<DiskIdentity> {
         let incarnation = handshake.incarnation.filter(|incarnation| {
             incarnation.admits(self.disk_identity.disk_id()) && incarnation.leaving.is_none()
         })?;
-        // A log from before this incarnation would make this node take itself for the previous disk.
+        // A log from before this incarnation would make this node take itself for the previous
+        // disk.
         (self.log == LocalLog::Missing || incarnation.number == 0).then(|| {
             self.adopt(
                 &handshake.disk_identity,
@@ -270,7 +280,8 @@ impl LocalNode<'_> {
         recovery::supersedes((from, theirs), (self.id, self.disk_identity), has_entries)
     }
 
-    /// Notices that the cluster has ended this member's incarnation. A sender that knows only earlier incarnations lags, and is ignored.
+    /// Notices that the cluster has ended this member's incarnation. A sender that knows only
+    /// earlier incarnations lags, and is ignored.
     fn on_incarnation(&self, handshake: &Handshake) -> Option<Decision> {
         let own = self.disk_identity.incarnation;
         let committed = handshake
@@ -286,9 +297,10 @@ impl LocalNode<'_> {
         }
     }
 
-    /// The rules for a member that was started with `Start::Join`, or has the files of a cluster that has committed no cluster id: one
-    /// without a log, one of 0.1.0, or one that `Start::Found` has made up to 0.2.0. Such members remember the
-    /// first disk that they see for each node id, and merge these provisional records until the leader commits one.
+    /// The rules for a member that was started with `Start::Join`, or has the files of a cluster
+    /// that has committed no cluster id: one without a log, one of 0.1.0, or one that
+    /// `Start::Found` has made up to 0.2.0. Such members remember the first disk that they see for
+    /// each node id, and merge these provisional records until the leader commits one.
     fn without_cluster_id(&self, from: NodeId, handshake: &Handshake) -> Option<Decision> {
         let own = self.disk_identity;
         let theirs = &handshake.disk_identity;
@@ -327,14 +339,16 @@ impl LocalNode<'_> {
                     .then_some(Decision::Save(merged))
             }
             _ if leaving == Some(Leaving::Removed) => Some(Decision::Removed),
-            // This member may be the only survivor of another cluster, so its files stay until an operator decides.
+            // This member may be the only survivor of another cluster, so its files stay until an
+            // operator decides.
             _ => self.votes.then_some(Decision::ForeignPeer),
         }
     }
 }
 
-/// Whether a log comes from another cluster than the state file. A different cluster id alone is no proof, because a leader may have
-/// proposed a bootstrap record that was never committed. The two records must also contradict each other.
+/// Whether a log comes from another cluster than the state file. A different cluster id alone is no
+/// proof, because a leader may have proposed a bootstrap record that was never committed. The two
+/// records must also contradict each other.
 fn is_foreign_log(logged: &Incarnations, own: &DiskIdentity) -> bool {
     let contradicts = |id: NodeId, disk: DiskId| {
         let stored = own.bootstrap.disk(id);

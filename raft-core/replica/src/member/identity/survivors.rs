@@ -1,10 +1,12 @@
 //! Prevents a bootstrap while another node may still have the data.
 //!
-//! Read replicas, extra nodes and added voters need not be on the list of the nodes that bootstrap. If all listed nodes lost their disks,
-//! they would serve an empty state beside a *survivor* with the real one. So an empty node that has heard any node with data starts no
-//! cluster until it is restarted. It must remember that, because the survivor stops for its recovery.
+//! Read replicas, extra nodes and added voters need not be on the list of the nodes that bootstrap.
+//! If all listed nodes lost their disks, they would serve an empty state beside a *survivor* with
+//! the real one. So an empty node that has heard any node with data starts no cluster until it is
+//! restarted. It must remember that, because the survivor stops for its recovery.
 //!
-//! A survivor that is down or cut off all the time keeps its files, but does not prevent the bootstrap.
+//! A survivor that is down or cut off all the time keeps its files, but does not prevent the
+//! bootstrap.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -44,7 +46,8 @@ impl Survivors {
         }
     }
 
-    /// A survivor, and the node that has heard it. The other listed nodes wait too, because they would be a majority without that one.
+    /// A survivor, and the node that has heard it. The other listed nodes wait too, because they
+    /// would be a majority without that one.
     pub(super) fn find(&self, cx: &Context, listed: &BTreeSet<NodeId>) -> Option<(NodeId, NodeId)> {
         let reported = |id| Some((cx.handshakes.get(&id)?.0.process.as_ref()?.survivor?, id));
         let current = cx
@@ -57,7 +60,8 @@ impl Survivors {
         own.or_else(|| listed.iter().copied().find_map(reported))
     }
 
-    /// Whether a bootstrap that `is_agreed` must still wait. If the settings suggest further nodes, it first listens for them.
+    /// Whether a bootstrap that `is_agreed` must still wait. If the settings suggest further nodes,
+    /// it first listens for them.
     pub(super) fn hold_back(
         &mut self,
         cx: &Context,

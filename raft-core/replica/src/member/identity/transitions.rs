@@ -1,7 +1,7 @@
 //! Changes the identity of the data directory as the [rules](super::rules) decide.
 //!
-//! Each change goes to the state file, and the member does nothing else until that write has finished. So no peer learns of an identity
-//! that a crash could take back.
+//! Each change goes to the state file, and the member does nothing else until that write has
+//! finished. So no peer learns of an identity that a crash could take back.
 
 use raft_core::NodeId;
 use tracing::{info, warn};
@@ -20,8 +20,9 @@ use crate::member::markers::Marker;
 use crate::member::settings::Start;
 use crate::member::state_writer::StateWriter;
 
-/// A member learns that its disk is lost from its own checksums, or from a trusted peer. Its files move to `aside/` only after its
-/// admission as a new disk. Until then, a recovery accepts the directory unless it is corrupt.
+/// A member learns that its disk is lost from its own checksums, or from a trusted peer. Its files
+/// move to `aside/` only after its admission as a new disk. Until then, a recovery accepts the
+/// directory unless it is corrupt.
 pub(crate) fn log_disk_lost(node: NodeId, error: &StoreError) {
     warn!(
         event = "disk_lost",
@@ -71,8 +72,8 @@ impl Admission {
         None
     }
 
-    /// Schedules a new attempt after one to four election timeouts. Without a random delay, two live disks with the same node id would
-    /// outrank each other for ever.
+    /// Schedules a new attempt after one to four election timeouts. Without a random delay, two
+    /// live disks with the same node id would outrank each other for ever.
     fn outranked(&mut self, cx: &Context, theirs: u32) {
         let delay = cx.election_timeout() * (16 + (self.random.next() % 48) as u32) / 16;
         match &mut self.pending {
@@ -101,7 +102,8 @@ impl Admission {
         NewCore(None)
     }
 
-    /// Marks a directory that may hold writes which the cluster does not have, so that no restart heals it or installs a snapshot over it.
+    /// Marks a directory that may hold writes which the cluster does not have, so that no restart
+    /// heals it or installs a snapshot over it.
     pub(super) fn stop_permanently(
         &mut self,
         cx: &mut Context,
@@ -121,8 +123,8 @@ impl Admission {
         NewCore(None)
     }
 
-    /// Marks the directory as lost, so that it never votes again. With [`Start::Auto`] the member asks to rejoin as a new disk, and
-    /// otherwise it stops.
+    /// Marks the directory as lost, so that it never votes again. With [`Start::Auto`] the member
+    /// asks to rejoin as a new disk, and otherwise it stops.
     pub(crate) fn lose(
         &mut self,
         cx: &mut Context,
@@ -132,7 +134,8 @@ impl Admission {
     ) -> NewCore {
         cx.mark(Marker::DiskGivenUp);
         let mut lost = self.disk_identity.lost(self.random.next());
-        // A provisional record without entries ties the disk to no cluster, and would keep it from joining the real one.
+        // A provisional record without entries ties the disk to no cluster, and would keep it from
+        // joining the real one.
         if lost.cluster_id.is_none() && local_node(cx, &self.disk_identity).log != LocalLog::Entries
         {
             lost.bootstrap = BootstrapRecord::default();
@@ -159,7 +162,8 @@ impl Admission {
         NewCore(None)
     }
 
-    /// Starts the next stage of a reset if the previous one has finished. After the last stage, the member runs with its new identity.
+    /// Starts the next stage of a reset if the previous one has finished. After the last stage, the
+    /// member runs with its new identity.
     pub(super) fn continue_reset(
         &mut self,
         cx: &mut Context,

@@ -1,15 +1,19 @@
 //! Decides which peers this member trusts enough to stop, or to give up its disk.
 //!
-//! A peer can claim that the cluster was recovered, that it has lost writes, or that this disk is old, replaced or removed. But any data
-//! directory that has ever existed makes such claims if an operator attaches it to a host: an old copy has a history of its own, and the
-//! members of a rehearsal know that they were recovered. So one rule covers them all:
+//! A peer can claim that the cluster was recovered, that it has lost writes, or that this disk is
+//! old, replaced or removed. But any data directory that has ever existed makes such claims if an
+//! operator attaches it to a host: an old copy has a history of its own, and the members of a
+//! rehearsal know that they were recovered. So one rule covers them all:
 //!
-//! **A claim counts only from the disk that this member's cluster records for the sender, and not if that disk is known to be an old copy.**
+//! **A claim counts only from the disk that this member's cluster records for the sender, and not
+//! if that disk is known to be an old copy.**
 //!
-//! A recovered cluster is judged by the disk that its survivor had at the recovery, so it speaks only under the survivor's node id. Nothing
-//! on that disk tells a real recovery from a rehearsal, so the operator declares a rehearsal, which then makes no claim at all.
+//! A recovered cluster is judged by the disk that its survivor had at the recovery, so it speaks
+//! only under the survivor's node id. Nothing on that disk tells a real recovery from a rehearsal,
+//! so the operator declares a rehearsal, which then makes no claim at all.
 //!
-//! If an untrusted peer has committed different entries, the member drops its packets, and reports a second cluster.
+//! If an untrusted peer has committed different entries, the member drops its packets, and reports
+//! a second cluster.
 
 use raft_core::NodeId;
 
@@ -45,7 +49,8 @@ impl Admission {
                     Decision::ForeignPeer
                 })
             }
-            // Only a node without entries is outranked or found to be wiped. It has no record of a cluster, and nothing to lose.
+            // Only a node without entries is outranked or found to be wiped. It has no record of a
+            // cluster, and nothing to lose.
             Decision::Save(_)
             | Decision::CreateLog(_)
             | Decision::ForeignPeer
@@ -54,7 +59,8 @@ impl Admission {
             _ if is_trusted => Some(decision),
             Decision::Diverged => {
                 cx.mark(Marker::OtherHistoryIgnored);
-                // The sender may lead, and its snapshot must not replace what this member has committed.
+                // The sender may lead, and its snapshot must not replace what this member has
+                // committed.
                 cx.gate.set_suspected(from, Some(theirs.incarnation));
                 Some(Decision::ForeignPeer)
             }
@@ -62,7 +68,8 @@ impl Admission {
         }
     }
 
-    /// Whether the claims of the disk `theirs` count. Call it after its handshake has been checked for an old copy.
+    /// Whether the claims of the disk `theirs` count. Call it after its handshake has been checked
+    /// for an old copy.
     pub(super) fn trusts(
         &self,
         cx: &Context,
@@ -77,8 +84,8 @@ impl Admission {
             if theirs.is_rehearsal() {
                 return false;
             }
-            // The survivor may be an old copy, because a real disaster can leave nothing else. Incarnations that have begun since the
-            // recovery mean nothing here.
+            // The survivor may be an old copy, because a real disaster can leave nothing else.
+            // Incarnations that have begun since the recovery mean nothing here.
             let survivor = theirs
                 .bootstrap
                 .disk(from)
@@ -100,7 +107,8 @@ impl Admission {
         is_recorded && cx.gate.is_newest(from, theirs.incarnation)
     }
 
-    /// The same for a claim in a packet that has passed the gate. A frame may arrive before its sender's handshake.
+    /// The same for a claim in a packet that has passed the gate. A frame may arrive before its
+    /// sender's handshake.
     pub(crate) fn trusts_sender(&self, cx: &Context, book: &AddressBook, from: NodeId) -> bool {
         let handshake = cx.handshakes.get(&from);
         handshake.is_none_or(|(handshake, _)| self.trusts(cx, book, from, &handshake.disk_identity))

@@ -32,7 +32,8 @@ const CHOOSE_CLUSTER: &str = "stop the nodes of the cluster that your clients sh
 pub(super) enum Reason {
     OutdatedPeer(NodeId),
     ForeignPeer(NodeId),
-    /// The listed nodes do not [vouch](super::successors::may_join) for the recovered cluster of this node.
+    /// The listed nodes do not [vouch](super::successors::may_join) for the recovered cluster of
+    /// this node.
     UnconfirmedRecovery(NodeId),
     /// The same, because the second node still runs the former cluster.
     ContestedRecovery(NodeId, NodeId),
@@ -238,8 +239,8 @@ pub(super) fn reason_of_copy(cx: &Context, awaited: NodeId) -> Reason {
     }
 }
 
-/// Why an empty node among empty ones has not bootstrapped. A node that is not listed, such as a read
-/// replica, has no say in that.
+/// Why an empty node among empty ones has not bootstrapped. A node that is not listed, such as a
+/// read replica, has no say in that.
 fn bootstrap_reason(cx: &Context, listed: &BTreeSet<NodeId>, state: InitialState) -> Reason {
     let peers = || listed.iter().copied().filter(|id| *id != cx.id);
     let recent = |id| cx.peer(id).recent_handshake();
@@ -312,7 +313,8 @@ fn is_catching_up(cx: &Context, own: &DiskIdentity, book: &AddressBook) -> bool 
 pub(super) struct Warnings {
     /// The nodes of other clusters, and when each was last heard.
     foreign_peers: NodeMap<Duration>,
-    /// The latest such node that runs beside the peer with the same id, whose handshakes must not end the report.
+    /// The latest such node that runs beside the peer with the same id, whose handshakes must not
+    /// end the report.
     stranger: Option<(NodeId, Duration)>,
     pub(super) has_short_peer_list: bool,
     reason: Option<Reason>,
@@ -340,7 +342,8 @@ impl Warnings {
         heard.find_map(|(id, at)| is_remembered(cx, at).then_some(id))
     }
 
-    /// The same, or one that a peer has heard, so that it does not matter which member the operator asks.
+    /// The same, or one that a peer has heard, so that it does not matter which member the operator
+    /// asks.
     pub(super) fn other_cluster(&self, cx: &Context) -> Option<NodeId> {
         let mut recent = cx
             .handshakes

@@ -25,14 +25,16 @@ use crate::member::jobs::{
 };
 use crate::member::reserve::Reserve;
 
-/// Removing a segment takes a sync. If one job removed all of them, the member could not tell a long deletion from a hung disk.
+/// Removing a segment takes a sync. If one job removed all of them, the member could not tell a
+/// long deletion from a hung disk.
 const REMOVALS_PER_JOB: usize = 2;
 
 /// The files of a member. It runs the jobs of all lanes but [`Lane::Apply`].
 #[derive(Debug)]
 pub struct Disk {
     pub(crate) state: Option<StateFile>,
-    /// Also `None` after an error, because a partial frame may be on disk, and any frame after it would be unreadable.
+    /// Also `None` after an error, because a partial frame may be on disk, and any frame after it
+    /// would be unreadable.
     pub(crate) log: Option<DiskLog<SegmentFiles>>,
     pub(crate) snapshots: Snapshots,
     pub(crate) incoming: Option<Incoming>,
@@ -41,7 +43,8 @@ pub struct Disk {
     pub(crate) stop_signal: StopSignal,
 }
 
-/// Records the end of the log. After that, neither the loss nor the corruption of the last entries is mistaken for a torn write.
+/// Records the end of the log. After that, neither the loss nor the corruption of the last entries
+/// is mistaken for a torn write.
 pub(crate) fn mark(log: &mut DiskLog<SegmentFiles>, commit: LogPosition) -> io::Result<()> {
     let end = log.end();
     log.files_mut().record_end(end, commit)?;
@@ -55,14 +58,16 @@ fn remove_some(log: &mut DiskLog<SegmentFiles>, task: &LogTask) -> io::Result<Op
     };
     let limit = match task {
         LogTask::Remove(_) => REMOVALS_PER_JOB,
-        // This job has written a frame, so it may already have made as many syncs as the slowest write.
+        // This job has written a frame, so it may already have made as many syncs as the slowest
+        // write.
         _ => 0,
     };
     let has_more = log.remove_segments(removal.through, limit)?;
     Ok(has_more.then_some(removal))
 }
 
-/// The removed files that another lane closes. They stay with the log until the removal ends, because it limits their number.
+/// The removed files that another lane closes. They stay with the log until the removal ends,
+/// because it limits their number.
 fn files_to_close(
     log: &mut DiskLog<SegmentFiles>,
     removal: Option<Removal>,
@@ -85,7 +90,8 @@ fn image_panicked(message: &str) -> io::Error {
 }
 
 impl Disk {
-    /// Moves the files of one lane into a new `Disk`, so that another thread can run the jobs of that lane.
+    /// Moves the files of one lane into a new `Disk`, so that another thread can run the jobs of
+    /// that lane.
     #[must_use]
     pub fn split_off(&mut self, lane: Lane) -> Disk {
         Disk {
@@ -143,7 +149,8 @@ impl Disk {
                 }
             }
             (Task::MeasureCapacity { cluster_id }, _) => {
-                // A member that is not admitted runs no jobs of the log, so nothing else would notice that a quota has been raised.
+                // A member that is not admitted runs no jobs of the log, so nothing else would
+                // notice that a quota has been raised.
                 if self.quota.has_limit() {
                     let _ = self.quota.probe(0);
                 }
@@ -194,7 +201,8 @@ impl Disk {
         Ok(())
     }
 
-    /// Returns whether to measure the free space. Under a quota that cannot wait, because a failed write may have just lowered it.
+    /// Returns whether to measure the free space. Under a quota that cannot wait, because a failed
+    /// write may have just lowered it.
     fn prepare_log_task(&self, measures: bool, probe: Option<u64>) -> bool {
         if measures {
             self.quota.restock();
@@ -254,7 +262,8 @@ impl Disk {
             LogTask::Close { commit: None } => log.files_mut().trim(),
             LogTask::Measure | LogTask::Remove(_) => Ok(()),
         };
-        // Files go only after the deletion is on record. Otherwise the start after a crash would take the gap for damage.
+        // Files go only after the deletion is on record. Otherwise the start after a crash would
+        // take the gap for damage.
         let changed = changed.and_then(|()| remove_some(log, &task));
         let remaining = changed.as_ref().ok().copied().flatten();
         let removed = files_to_close(log, task.removal(), remaining.is_some());
@@ -294,7 +303,8 @@ impl Disk {
                 let floor = if snapshot.is_placeholder() {
                     0
                 } else if snapshot.kind == Kind::Export {
-                    // The policy has reserved nothing for it, so it must not take the space of the log and the database.
+                    // The policy has reserved nothing for it, so it must not take the space of the
+                    // log and the database.
                     self.reserve.whole()
                 } else {
                     self.reserve.elections()
@@ -348,7 +358,8 @@ impl Disk {
         Some(image.len() as u64)
     }
 
-    /// Call this when a snapshot has replaced that file, or needs its space. After a stop, the file may be the newer of the two.
+    /// Call this when a snapshot has replaced that file, or needs its space. After a stop, the file
+    /// may be the newer of the two.
     fn remove_last_state(&self) {
         if !self.stop_signal.is_raised() {
             last_state::remove(&*self.snapshots.0);
@@ -398,7 +409,8 @@ impl Disk {
                 return Finished::Nothing;
             }
             (TransferTask::Begin(position), _) => {
-                // A snapshot that has only just fitted on the leader's disk must fit on an equal one.
+                // A snapshot that has only just fitted on the leader's disk must fit on an equal
+                // one.
                 let begun = self
                     .snapshots
                     .receive(position, self.reserve.votes() / 2)

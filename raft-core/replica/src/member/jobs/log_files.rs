@@ -31,7 +31,8 @@ impl UnopenedLog {
             // The last process may have been killed before it did this.
             dir.sync(folder)?;
         }
-        // A copy of the directory may still be in the cache. The segments were synced when they were read.
+        // A copy of the directory may still be in the cache. The segments were synced when they
+        // were read.
         for file in own::paths(dir, "", snapshots::FOLDER)?
             .into_iter()
             .chain([founding::NAME, log_end::NAME, disk_record::NAME].map(str::to_owned))

@@ -17,7 +17,8 @@ use crate::member::wire::record::is_addresses;
 pub(crate) struct ReadLog(DiskLog<SegmentFiles>, Repairs);
 
 impl ReadLog {
-    /// The outline keeps only the entries with addresses. Commands are read again when they are committed.
+    /// The outline keeps only the entries with addresses. Commands are read again when they are
+    /// committed.
     pub(crate) fn read(
         dir: &Arc<dyn Dir>,
         files: SegmentFiles,

@@ -1,8 +1,9 @@
 //! Adapts the election timer to slow disks.
 //!
-//! A voter writes its vote to disk before it responds. If that takes longer than the election timeout, a candidate with a fixed timeout
-//! always gives up too early, and the term rises without end. So a candidate also waits twice as long as its own vote took to write.
-//! The voters may be slower than that, so each further attempt also waits as long as the previous one lasted.
+//! A voter writes its vote to disk before it responds. If that takes longer than the election
+//! timeout, a candidate with a fixed timeout always gives up too early, and the term rises without
+//! end. So a candidate also waits twice as long as its own vote took to write. The voters may be
+//! slower than that, so each further attempt also waits as long as the previous one lasted.
 //!
 //! On fast disks the first attempt is as short as ever. A timer that fires later is always safe.
 
@@ -27,13 +28,15 @@ pub(crate) struct Candidacy {
 }
 
 impl Candidacy {
-    /// Makes the member campaign as soon as the core has set its next election timer. Call it when a
-    /// pre-candidate has raised its term, because the others have just shown that they would vote.
+    /// Makes the member campaign as soon as the core has set its next election timer. Call it when
+    /// a pre-candidate has raised its term, because the others have just shown that they would
+    /// vote.
     pub(crate) fn skip_next_wait(&mut self) {
         self.skips_next_wait = true;
     }
 
-    /// Sees each action of the core. `vote_time` is how long the latest write of the state file took.
+    /// Sees each action of the core. `vote_time` is how long the latest write of the state file
+    /// took.
     pub(crate) fn observe(&mut self, cx: &mut Context, action: &Action, vote_time: Duration) {
         match action {
             Action::Report(Report::Transition {
@@ -71,8 +74,9 @@ impl Candidacy {
         }
     }
 
-    /// Whether this member drops a message, which its sender repeats. A pre-vote that a candidate granted now would let a rival depose it in
-    /// the moment that it wins. A refusal would make that voter write the new term first, and its vote only afterwards.
+    /// Whether this member drops a message, which its sender repeats. A pre-vote that a candidate
+    /// granted now would let a rival depose it in the moment that it wins. A refusal would make
+    /// that voter write the new term first, and its vote only afterwards.
     pub(crate) fn ignores(&self, cx: &Context, message: &Message) -> bool {
         match message {
             Message::RequestPreVote(_) => {
@@ -96,7 +100,8 @@ pub(crate) fn wait_for_overdue_sync(cx: &mut Context) {
     }
 }
 
-/// A member without its database is paused, but if no other voter is elected, it would campaign or accept a late transfer.
+/// A member without its database is paused, but if no other voter is elected, it would campaign or
+/// accept a late transfer.
 fn must_not_stand_in(cx: &Context) -> bool {
     cx.snapshot_kind.is_missing() && cx.state().stands_in()
 }

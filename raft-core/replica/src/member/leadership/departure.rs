@@ -1,15 +1,18 @@
 //! Keeps the orderly stop of a voter from killing the leader's work, such as a child process.
 //!
-//! The work is killed when the leader's lease ends, and the lease needs a majority. So a voter that is leaving says so in its
-//! handshakes, and keeps responding to heartbeats until the leader releases it. The leader does that as soon as a majority responds without
-//! the leaving voters. If none does, it has its work stopped first. Only the leader decides, so two voters cannot each leave because
-//! the other one stays, and the order of the signals does not matter.
+//! The work is killed when the leader's lease ends, and the lease needs a majority. So a voter that
+//! is leaving says so in its handshakes, and keeps responding to heartbeats until the leader
+//! releases it. The leader does that as soon as a majority responds without the leaving voters. If
+//! none does, it has its work stopped first. Only the leader decides, so two voters cannot each
+//! leave because the other one stays, and the order of the signals does not matter.
 //!
-//! The invariant is that the leader releases a voter that it needs only after its work has ended. Leases and votes depend on none of
-//! this, so a wait that ends early can cut the work's stop short, but cannot let two instances run.
+//! The invariant is that the leader releases a voter that it needs only after its work has ended.
+//! Leases and votes depend on none of this, so a wait that ends early can cut the work's stop
+//! short, but cannot let two instances run.
 //!
-//! While the leader waits for that majority, it starts no work, which also covers a successor whose predecessor is leaving. It counts on a
-//! crashed voter for about one heartbeat, so it may release a second voter in that time although no majority remains.
+//! While the leader waits for that majority, it starts no work, which also covers a successor whose
+//! predecessor is leaving. It counts on a crashed voter for about one heartbeat, so it may release
+//! a second voter in that time although no majority remains.
 
 use std::time::Duration;
 
@@ -26,14 +29,16 @@ use crate::member::wire::condition::DepartureReport;
 
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
-    /// The longest time that this node's work takes to stop. `None` if it has none, or will not run it again.
+    /// The longest time that this node's work takes to stop. `None` if it has none, or will not run
+    /// it again.
     stop_time: Option<Duration>,
     own: Departure,
     /// `None` unless this member leads, has work, and knows of a leaving voter.
     quorum_check: Option<QuorumCheck>,
 }
 
-/// The stages of this member's own stop. Only a driver that reports its [`Supervision`] ever leaves the first one.
+/// The stages of this member's own stop. Only a driver that reports its [`Supervision`] ever leaves
+/// the first one.
 #[derive(Clone, Copy, Debug, Default)]
 enum Departure {
     #[default]
@@ -184,8 +189,9 @@ impl Departures {
         (cx.now < deadline).then_some(deadline.min(next_request))
     }
 
-    /// When this node's own stop reaches its work. If the other voters are about to be stopped too, work that exits sooner
-    /// would start on one of them. It keeps serving meanwhile, so the delay causes no downtime.
+    /// When this node's own stop reaches its work. If the other voters are about to be stopped too,
+    /// work that exits sooner would start on one of them. It keeps serving meanwhile, so the delay
+    /// causes no downtime.
     fn program_stops_at(&self, cx: &Context) -> Option<Duration> {
         match self.own {
             Departure::Planned { .. } if self.stop_time.is_none() => None,

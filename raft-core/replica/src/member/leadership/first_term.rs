@@ -4,10 +4,10 @@
 //! cluster that began at term 1 would be fenced off while a former leader is not. Only the time of
 //! day is known to have risen, so the first term is [derived from it](crate::term_after_loss).
 //!
-//! A node raises its term just before it would first become a candidate. A majority has then granted
-//! it a pre-vote for term 1, so the cluster has never had a leader. A node that is merely new to an
-//! existing cluster never gets that far. The invariant is that no member with a wall clock campaigns
-//! in term 1, so no such term is ever a token.
+//! A node raises its term just before it would first become a candidate. A majority has then
+//! granted it a pre-vote for term 1, so the cluster has never had a leader. A node that is merely
+//! new to an existing cluster never gets that far. The invariant is that no member with a wall
+//! clock campaigns in term 1, so no such term is ever a token.
 
 use raft_core::config::Protocol;
 use raft_core::state::Role;

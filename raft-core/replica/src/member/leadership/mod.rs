@@ -1,17 +1,19 @@
 //! Tracks this member's leadership, and ends it in an orderly way.
 //!
-//! The core transfers leadership in one step, but a driver may run work under its lease, such as a child process, and two
-//! leaders must never do that work at the same time. So a transfer has up to three stages: the driver stops its work, the successor
-//! receives the rest of the log, and the successor campaigns. A leader that shuts down waits until it has a successor. Each stage has a
+//! The core transfers leadership in one step, but a driver may run work under its lease, such as a
+//! child process, and two leaders must never do that work at the same time. So a transfer has up to
+//! three stages: the driver stops its work, the successor receives the rest of the log, and the
+//! successor campaigns. A leader that shuts down waits until it has a successor. Each stage has a
 //! deadline.
 //!
-//! The invariant is that a new leader starts its work at once only if its predecessor has confirmed that all earlier work has ended.
-//! Otherwise it waits for the time that [`takeover`] computes.
+//! The invariant is that a new leader starts its work at once only if its predecessor has confirmed
+//! that all earlier work has ended. Otherwise it waits for the time that [`takeover`] computes.
 //!
-//! [`succession`] decides when leadership moves without an operator. [`preferred`] and [`slow`] report reasons for that, and [`quorum_rtt`]
-//! and [`slow_link`] tell whether a link is the cause. [`candidacy`] gives slow voters time to respond. [`departure`] lets a program
-//! stop before its leader loses the majority. [`first_term`] keeps fencing tokens rising across the loss of a whole cluster.
-//! [`prepared`] provides for the death of the leader's process.
+//! [`succession`] decides when leadership moves without an operator. [`preferred`] and [`slow`]
+//! report reasons for that, and [`quorum_rtt`] and [`slow_link`] tell whether a link is the cause.
+//! [`candidacy`] gives slow voters time to respond. [`departure`] lets a program stop before its
+//! leader loses the majority. [`first_term`] keeps fencing tokens rising across the loss of a whole
+//! cluster. [`prepared`] provides for the death of the leader's process.
 
 pub(super) mod candidacy;
 pub(super) mod departure;
@@ -65,7 +67,8 @@ pub(crate) struct LeadershipState {
     attempts: Attempts,
     /// A transfer that waits for the driver to stop its work.
     requested: Option<RequestedTransfer>,
-    /// A transfer whose successor first receives the rest of the log, and the requests that wait for it.
+    /// A transfer whose successor first receives the rest of the log, and the requests that wait
+    /// for it.
     pending: Option<Vec<Token>>,
     /// Replies are sent after the actions of the core, when the lease has ended.
     replies: Vec<(Token, Reply)>,
@@ -96,7 +99,8 @@ fn outcome(action: &Action) -> Option<Successor> {
     }
 }
 
-/// After a failure the hosts try the program in turn, and a preferred one must not cut this host's try short.
+/// After a failure the hosts try the program in turn, and a preferred one must not cut this host's
+/// try short.
 fn is_retrying(cx: &Context) -> bool {
     cx.peers()
         .own
@@ -199,7 +203,8 @@ impl LeadershipState {
         }
     }
 
-    /// Ends a pending transfer if the core reports that the successor has the whole log, or did not get it in time.
+    /// Ends a pending transfer if the core reports that the successor has the whole log, or did not
+    /// get it in time.
     pub(crate) fn report(&mut self, action: &Action) {
         // The refusal of a second request does not end the first one.
         let Some(outcome) = outcome(action).filter(|outcome| *outcome != Err(ALREADY_STARTED))
@@ -256,8 +261,9 @@ impl LeadershipState {
         self.tenure.is_some() && (self.requested.is_some() || self.pending.is_some())
     }
 
-    /// Accepts a request for a transfer. A driver with work is [asked](Self::waits_for_host) to stop it first. That is disruptive, so a
-    /// named successor is refused unless it is likely to take over.
+    /// Accepts a request for a transfer. A driver with work is [asked](Self::waits_for_host) to
+    /// stop it first. That is disruptive, so a named successor is refused unless it is likely to
+    /// take over.
     pub(crate) fn request(&mut self, cx: &Context, to: Option<NodeId>) -> Successor {
         let successor = cx
             .node
@@ -296,7 +302,8 @@ impl LeadershipState {
         Ok(successor)
     }
 
-    /// The successor for a transfer that names none. This leader has to go, so it takes the best voter that it has, however bad.
+    /// The successor for a transfer that names none. This leader has to go, so it takes the best
+    /// voter that it has, however bad.
     pub(crate) fn successor(&self, cx: &Context) -> Option<NodeId> {
         if self.is_fit {
             return succession::choose(cx, |peer| Some(succession::preference(cx, peer)));
@@ -319,7 +326,8 @@ impl LeadershipState {
         Event::TransferLeadership { to, stopped }
     }
 
-    /// Takes the core's response to that event, and the successor that it would have chosen just before.
+    /// Takes the core's response to that event, and the successor that it would have chosen just
+    /// before.
     pub(crate) fn transfer_begun(
         &mut self,
         actions: &[Action],
@@ -343,7 +351,8 @@ impl LeadershipState {
         self.tenure.is_some() && cx.leads() && !is_ending
     }
 
-    /// Returns the reasons to transfer leadership, the most urgent first. Called once per election timeout. `fitness` is `None` without a log.
+    /// Returns the reasons to transfer leadership, the most urgent first. Called once per election
+    /// timeout. `fitness` is `None` without a log.
     pub(crate) fn tick(&mut self, cx: &mut Context, fitness: Option<&impl Fitness>) -> Vec<Reason> {
         self.measure_links(cx);
         self.attempts.tick(cx, self.is_settled(cx));
@@ -399,7 +408,8 @@ impl LeadershipState {
         cx.latencies.set_slow_link(allowance);
     }
 
-    /// Returns a reason to transfer leadership if this leader's syncs have been slow for long enough.
+    /// Returns a reason to transfer leadership if this leader's syncs have been slow for long
+    /// enough.
     pub(crate) fn log_synced(&mut self, cx: &Context, took: Duration) -> Option<Reason> {
         self.is_settled(cx).then(|| self.slow.synced(cx, took))?
     }

@@ -1,8 +1,9 @@
 //! Tells when a preferred voter (`--take-back`) is ready to have the leadership back.
 //!
-//! Each transfer interrupts the leader's work, so the voter must first respond steadily. That does not show that it can do the work: its
-//! program may fail a second after each start. So a voter that has led only briefly must wait, twice as long each time. Every member keeps
-//! that count, because any of them may be the next leader.
+//! Each transfer interrupts the leader's work, so the voter must first respond steadily. That does
+//! not show that it can do the work: its program may fail a second after each start. So a voter
+//! that has led only briefly must wait, twice as long each time. Every member keeps that count,
+//! because any of them may be the next leader.
 
 use std::time::Duration;
 
@@ -94,7 +95,8 @@ impl PreferredLeaders {
         preferred.any(|id| cx.peer(*id).willing_since().is_some())
     }
 
-    /// The place of a voter in the operator's order, once it has responded steadily and need not wait.
+    /// The place of a voter in the operator's order, once it has responded steadily and need not
+    /// wait.
     pub(super) fn rank(&self, cx: &Context, id: NodeId) -> Option<u64> {
         let is_steady = cx.since(cx.peer(id).willing_since()?)
             >= times::PREFERRED_TIMEOUTS * cx.election_timeout();

@@ -1,7 +1,7 @@
 //! Prepares a leadership transfer in advance, for the case that the leader's process dies.
 //!
-//! A dead process holds no lease, so its followers need not wait for one to expire. The invariant is
-//! that the transfer never shortens the time that work outside the process has to stop.
+//! A dead process holds no lease, so its followers need not wait for one to expire. The invariant
+//! is that the transfer never shortens the time that work outside the process has to stop.
 
 use std::time::Duration;
 

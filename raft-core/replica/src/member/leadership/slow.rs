@@ -1,11 +1,12 @@
 //! Reports a leader that is much slower than its followers.
 //!
-//! A leader reports a commit only after its own sync, and proposes nothing while too many entries wait for its state machine. So its
-//! slow disk or its stuck state machine delays the clients of all members, although a healthy majority exists. So does its
-//! [slow link](super::slow_link).
+//! A leader reports a commit only after its own sync, and proposes nothing while too many entries
+//! wait for its state machine. So its slow disk or its stuck state machine delays the clients of
+//! all members, although a healthy majority exists. So does its [slow link](super::slow_link).
 //!
-//! A [transfer](super::succession) interrupts the leader's work, so it needs evidence that it will help: the slowness must last for
-//! seconds, and the followers must have shown that they are much faster.
+//! A [transfer](super::succession) interrupts the leader's work, so it needs evidence that it will
+//! help: the slowness must last for seconds, and the followers must have shown that they are much
+//! faster.
 
 use std::time::Duration;
 
@@ -20,19 +21,22 @@ use crate::member::node_map::NodeMap;
 use crate::member::peers::Peer;
 use crate::member::times;
 
-/// Fast time counts this many times as much as slow time, so a disk must be slow for more than two thirds of the time. At one half, a few
-/// hiccups in a row would move the leadership, and so would followers that stall as long as the leader, but at other moments.
+/// Fast time counts this many times as much as slow time, so a disk must be slow for more than two
+/// thirds of the time. At one half, a few hiccups in a row would move the leadership, and so would
+/// followers that stall as long as the leader, but at other moments.
 const FAST_WEIGHT: u32 = 2;
 /// The slow time must exceed the fast time by this many slow syncs. Anything less is a hiccup.
 const MIN_SLOW_SYNCS: u32 = 3;
-/// The surplus is limited to this many slow syncs, so that a streak ends soon after the disk has recovered.
+/// The surplus is limited to this many slow syncs, so that a streak ends soon after the disk has
+/// recovered.
 const MAX_SLOW_SYNCS: u32 = 8;
 
 /// What a leader knows about its own state machine.
 pub(crate) trait Fitness {
     /// Whether the leader's state machine keeps up with the commits.
     fn is_caught_up(&self, cx: &Context) -> bool;
-    /// Whether a member's state [differs](crate::member::comparison::divergence) from the majority's, or its database is damaged.
+    /// Whether a member's state [differs](crate::member::comparison::divergence) from the
+    /// majority's, or its database is damaged.
     fn should_not_lead(&self, cx: &Context, id: NodeId) -> bool;
     /// Whether the leader is writing or sending an export of its database.
     fn is_exporting(&self) -> bool;
@@ -49,7 +53,8 @@ pub(crate) struct SlowLeader {
     behind_since: Option<Duration>,
     /// Since when no majority of the voters has applied the commits.
     minority_since: Option<Duration>,
-    /// The voters that would lead better because of their links: since when, and their latest quorum RTT.
+    /// The voters that would lead better because of their links: since when, and their latest
+    /// quorum RTT.
     closer: NodeMap<(Duration, Duration)>,
     /// Since when this leader has shown no sign of slowness.
     healthy_since: Duration,
@@ -58,7 +63,8 @@ pub(crate) struct SlowLeader {
 
 /// A period in which the leader's disk was slow for most of the time.
 ///
-/// Syncs are weighed by their time. A disk that stalls for most of each second completes hundreds of fast syncs for each slow one.
+/// Syncs are weighed by their time. A disk that stalls for most of each second completes hundreds
+/// of fast syncs for each slow one.
 #[derive(Clone, Copy, Debug)]
 struct Streak {
     began: Duration,
@@ -96,8 +102,9 @@ impl Streak {
         self
     }
 
-    /// A fast sync stands for all the time since the previous sync, or rare hiccups would add up on a leader that is mostly idle. But it
-    /// outweighs no more than one slow sync, because a long pause says nothing about the disk.
+    /// A fast sync stands for all the time since the previous sync, or rare hiccups would add up on
+    /// a leader that is mostly idle. But it outweighs no more than one slow sync, because a long
+    /// pause says nothing about the disk.
     fn after_fast_sync(mut self, now: Duration) -> Option<Streak> {
         let weight = (FAST_WEIGHT * now.saturating_sub(self.latest)).min(self.mean_slow_sync());
         self.latest = now;
@@ -111,7 +118,8 @@ impl Streak {
     }
 }
 
-/// Whether the followers' disks are much faster than this sync of the leader, and it also outlasts the network's share of a commit.
+/// Whether the followers' disks are much faster than this sync of the leader, and it also outlasts
+/// the network's share of a commit.
 fn is_slow_sync(cx: &Context, took: Duration) -> bool {
     let commit = cx.latency_without_leader(|id| cx.latency_of(id));
     let sync = cx.latency_without_leader(|id| {
@@ -165,7 +173,8 @@ impl SlowLeader {
         self.healthy_since = now;
     }
 
-    /// The leader has synced entries. Only a slow sync can give a reason, so that an old hiccup never does.
+    /// The leader has synced entries. Only a slow sync can give a reason, so that an old hiccup
+    /// never does.
     pub(super) fn synced(&mut self, cx: &Context, took: Duration) -> Option<Reason> {
         self.is_latest_sync_slow = took > times::SLOW_SYNC_MARGIN && is_slow_sync(cx, took);
         if !self.is_latest_sync_slow {
@@ -186,7 +195,8 @@ impl SlowLeader {
         streak.has_lasted().then_some(Reason::SlowDisk)
     }
 
-    /// Checks the leader's state machine. It delays only the leader's own clients until its backlog nears the limit.
+    /// Checks the leader's state machine. It delays only the leader's own clients until its backlog
+    /// nears the limit.
     pub(super) fn tick(&mut self, cx: &Context, fitness: &impl Fitness) -> Option<Reason> {
         if fitness.is_caught_up(cx) || fitness.backlog() == 0 {
             self.behind_since = None;
@@ -198,8 +208,9 @@ impl SlowLeader {
             .then_some(Reason::StuckStateMachine)
     }
 
-    /// Checks that a majority of the voters applies the commits. A voter whose state machine is stuck still votes and stores entries, so
-    /// it can keep a leader in office that is cut off from the healthy ones.
+    /// Checks that a majority of the voters applies the commits. A voter whose state machine is
+    /// stuck still votes and stores entries, so it can keep a leader in office that is cut off from
+    /// the healthy ones.
     pub(super) fn count_appliers(
         &mut self,
         cx: &Context,
@@ -215,7 +226,8 @@ impl SlowLeader {
         (cx.since(since) >= times::MIN_SLOW_TIME).then_some(Reason::CutOff)
     }
 
-    /// Compares the leader's links with those of the other voters. Called once per election timeout.
+    /// Compares the leader's links with those of the other voters. Called once per election
+    /// timeout.
     pub(super) fn compare_links(
         &mut self,
         cx: &Context,
@@ -244,7 +256,8 @@ impl SlowLeader {
         is_blocked.then_some(Reason::BlockedExport)
     }
 
-    /// Whether this leader has shown no sign of slowness for a while. An idle one shows nothing about its disk, so its latest sync counts.
+    /// Whether this leader has shown no sign of slowness for a while. An idle one shows nothing
+    /// about its disk, so its latest sync counts.
     pub(super) fn is_healthy(&self, cx: &Context) -> bool {
         !self.is_latest_sync_slow && cx.since(self.healthy_since) >= times::HEALTHY_TIME
     }

@@ -1,10 +1,11 @@
-//! Decides which voters would lead better than a leader behind a slow link, from their [quorum RTTs](super::quorum_rtt).
+//! Decides which voters would lead better than a leader behind a slow link, from their [quorum
+//! RTTs](super::quorum_rtt).
 //!
-//! Such a leader stays in office, because its heartbeats still arrive. But every write waits for its link, and its lease may end before a
-//! majority has confirmed it.
+//! Such a leader stays in office, because its heartbeats still arrive. But every write waits for
+//! its link, and its lease may end before a majority has confirmed it.
 //!
-//! These rules never undo a transfer to a preferred voter: that voter gets the leadership only if its lease will work, and keeps it for as
-//! long as it does.
+//! These rules never undo a transfer to a preferred voter: that voter gets the leadership only if
+//! its lease will work, and keeps it for as long as it does.
 
 use std::time::Duration;
 
@@ -19,13 +20,15 @@ use crate::member::times;
 /// Distances that differ by at most this fraction count as equal.
 const TOLERANCE_DIVISOR: u32 = 8;
 
-/// Whether this leader's links are slow enough that another voter might be better. Only then is a survey worth its traffic.
+/// Whether this leader's links are slow enough that another voter might be better. Only then is a
+/// survey worth its traffic.
 pub(super) fn is_distant(cx: &Context, quorum_rtts: &QuorumRtts) -> bool {
     let own = quorum_rtts.report_of(cx, cx.id);
     own.is_some_and(|report| report.loses_lease || report.quorum_rtt > times::SLOW_LINK_MARGIN)
 }
 
-/// How long a successor may need to receive the last entries over this leader's link, beyond the usual allowance.
+/// How long a successor may need to receive the last entries over this leader's link, beyond the
+/// usual allowance.
 pub(super) fn catch_up_time(cx: &Context, quorum_rtts: &QuorumRtts) -> Duration {
     let mut voters = cx.state().membership().voters();
     if cx.leads() && voters.any(|id| better_quorum_rtt(cx, quorum_rtts, id).is_some()) {
@@ -34,7 +37,8 @@ pub(super) fn catch_up_time(cx: &Context, quorum_rtts: &QuorumRtts) -> Duration 
     let own = quorum_rtts
         .report_of(cx, cx.id)
         .filter(|report| report.loses_lease);
-    // An entry may need a second round trip. On links that have just become slow, the leader would take that for a stall.
+    // An entry may need a second round trip. On links that have just become slow, the leader would
+    // take that for a stall.
     let is_slow =
         |round_trip: &Duration| headroom(&cx.settings.config, *round_trip) == Headroom::None;
     let latest = quorum_rtts.latest(cx).filter(is_slow);
@@ -50,7 +54,8 @@ fn is_preferred_to(cx: &Context, id: NodeId) -> bool {
         .any(|list| list.iter().find(|listed| [cx.id, id].contains(listed)) == Some(&cx.id))
 }
 
-/// The quorum RTT of a voter, if it is so much shorter than this leader's that a transfer is worth the interruption.
+/// The quorum RTT of a voter, if it is so much shorter than this leader's that a transfer is worth
+/// the interruption.
 pub(super) fn better_quorum_rtt(
     cx: &Context,
     quorum_rtts: &QuorumRtts,
@@ -69,8 +74,9 @@ pub(super) fn better_quorum_rtt(
     is_better.then_some(other)
 }
 
-/// Whether the links of a preferred voter are good enough for it to take the leadership back: its lease would work with ease, or would
-/// work and be no worse than this leader's. A voter that cannot report its quorum RTT is judged by its link to this leader.
+/// Whether the links of a preferred voter are good enough for it to take the leadership back: its
+/// lease would work with ease, or would work and be no worse than this leader's. A voter that
+/// cannot report its quorum RTT is judged by its link to this leader.
 pub(super) fn may_take_back(cx: &Context, quorum_rtts: &QuorumRtts, id: NodeId) -> bool {
     let reported = quorum_rtts
         .report_of(cx, id)

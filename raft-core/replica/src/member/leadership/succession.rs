@@ -1,15 +1,20 @@
-//! Decides every transfer of leadership that no operator has asked for, and [chooses](choose) every successor that no operator has named.
+//! Decides every transfer of leadership that no operator has asked for, and [chooses](choose) every
+//! successor that no operator has named.
 //!
-//! Components only report a [`Reason`]. A transfer interrupts the leader's work, and may fail or move the problem to the successor. So
-//! [`LeadershipState::consider`] applies the same three rules to all of them:
+//! Components only report a [`Reason`]. A transfer interrupts the leader's work, and may fail or
+//! move the problem to the successor. So [`LeadershipState::consider`] applies the same three rules
+//! to all of them:
 //!
-//! - The successor responds, would campaign, has free space and keeps up with the log. It does not share the leader's problem.
-//! - A member pauses between two transfers for the same reason, and the pause doubles until a transfer has helped.
+//! - The successor responds, would campaign, has free space and keeps up with the log. It does not
+//!   share the leader's problem.
+//! - A member pauses between two transfers for the same reason, and the pause doubles until a
+//!   transfer has helped.
 //! - A voter that has failed to take over is the last choice the next time.
 //!
-//! The first pause is [`times::HEALTHY_TIME`], or [`times::TAKEOVER_TIMEOUTS`] after a full disk, a damaged database or a state that
-//! differs. It doubles up to [`times::LONGEST_BACKOFF`]. After a transfer for slowness, it starts over once the member has led for
-//! [`times::HEALTHY_TIME`] without being slow. After any other, it starts over once the successor has led.
+//! The first pause is [`times::HEALTHY_TIME`], or [`times::TAKEOVER_TIMEOUTS`] after a full disk, a
+//! damaged database or a state that differs. It doubles up to [`times::LONGEST_BACKOFF`]. After a
+//! transfer for slowness, it starts over once the member has led for [`times::HEALTHY_TIME`]
+//! without being slow. After any other, it starts over once the successor has led.
 
 use std::cmp::Reverse;
 use std::mem::discriminant;
@@ -32,35 +37,44 @@ use crate::member::times;
 /// Why another voter should lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
-    /// The leader's state [differs](crate::member::comparison::divergence) from the majority's, and each node that heals would copy it.
+    /// The leader's state [differs](crate::member::comparison::divergence) from the majority's, and
+    /// each node that heals would copy it.
     Differs,
     /// The leader's database is damaged, so no node could heal from it.
     Damaged,
     /// The leader's disk is full, and this follower has offered to take over.
     FullDisk(NodeId),
-    /// A member waits for an export that hangs or keeps failing. A follower accepts snapshots only from its leader.
+    /// A member waits for an export that hangs or keeps failing. A follower accepts snapshots only
+    /// from its leader.
     ///
-    /// An export hangs if it has written nothing for [`times::MIN_EXPORT_HANG`], and for at least [`times::HANG_TIMEOUTS`]. It keeps failing
-    /// after three errors in a row, not counting a lack of space.
+    /// An export hangs if it has written nothing for [`times::MIN_EXPORT_HANG`], and for at least
+    /// [`times::HANG_TIMEOUTS`]. It keeps failing after three errors in a row, not counting a lack
+    /// of space.
     BlockedExport,
-    /// For at least [`times::MIN_SLOW_TIME`], the leader's disk has been slow for more than two thirds of the time, in three syncs or
-    /// more. That delays all writes, because a leader reports a commit only after its own sync.
+    /// For at least [`times::MIN_SLOW_TIME`], the leader's disk has been slow for more than two
+    /// thirds of the time, in three syncs or more. That delays all writes, because a leader reports
+    /// a commit only after its own sync.
     ///
-    /// A sync is slow if it takes more than four times as long as those of a majority, plus [`times::SLOW_SYNC_MARGIN`], and also more
-    /// than twice that majority's response time, which includes the network.
+    /// A sync is slow if it takes more than four times as long as those of a majority, plus
+    /// [`times::SLOW_SYNC_MARGIN`], and also more than twice that majority's response time, which
+    /// includes the network.
     SlowDisk,
-    /// The leader has not caught up for [`times::MIN_SLOW_TIME`], half of `Limits::uncommitted` waits to be applied, and a follower has kept
-    /// up for [`times::HEALTHY_TIME`]. A leader proposes nothing while too many commands wait to be applied.
+    /// The leader has not caught up for [`times::MIN_SLOW_TIME`], half of `Limits::uncommitted`
+    /// waits to be applied, and a follower has kept up for [`times::HEALTHY_TIME`]. A leader
+    /// proposes nothing while too many commands wait to be applied.
     StuckStateMachine,
-    /// For [`times::MIN_SLOW_TIME`], no majority of the voters has applied the commits, and a follower has working links to enough voters
-    /// that are silent towards this leader. Their clients would otherwise wait for as long as the link is cut, although the verdict has
+    /// For [`times::MIN_SLOW_TIME`], no majority of the voters has applied the commits, and a
+    /// follower has working links to enough voters that are silent towards this leader. Their
+    /// clients would otherwise wait for as long as the link is cut, although the verdict has
     /// counted on them.
     CutOff,
-    /// For [`times::CLOSER_PERIODS`] periods between surveys of the links, the leader's round trip to a majority was more than four times
-    /// that of another voter, plus [`times::SLOW_LINK_MARGIN`]. Every write waits for that link, and the lease may end before it is renewed.
+    /// For [`times::CLOSER_PERIODS`] periods between surveys of the links, the leader's round trip
+    /// to a majority was more than four times that of another voter, plus
+    /// [`times::SLOW_LINK_MARGIN`]. Every write waits for that link, and the lease may end before
+    /// it is renewed.
     ///
-    /// If the lease already has gaps, it is enough that the other voter's lease would work, and that the leader's round trip is more than an
-    /// eighth longer.
+    /// If the lease already has gaps, it is enough that the other voter's lease would work, and
+    /// that the leader's round trip is more than an eighth longer.
     SlowLink,
     /// The operator [prefers](super::preferred) another voter.
     Preferred,
@@ -95,7 +109,8 @@ enum Outcome {
 type Rank = (u64, Duration);
 
 impl Reason {
-    /// Slowness may come with the leadership itself, so a successor that takes over does not show that the transfer has helped.
+    /// Slowness may come with the leadership itself, so a successor that takes over does not show
+    /// that the transfer has helped.
     fn is_slowness(self) -> bool {
         !matches!(
             self,
@@ -142,7 +157,8 @@ impl Reason {
             ),
         };
         cx.mark(marker);
-        // Most syncs of a disk that stutters are fast, so the usual time alone would hide the reason.
+        // Most syncs of a disk that stutters are fast, so the usual time alone would hide the
+        // reason.
         let sync_seconds = cx.usual_sync().max(cx.expected_sync()).as_secs_f64();
         warn!(event = "slow_leader", node, to, reason, sync_seconds);
     }
@@ -199,7 +215,8 @@ impl Attempts {
         reasons.position(|ranked| ranked == discriminant(&reason))
     }
 
-    /// Notes how the transfers have ended. `is_settled` means that this member leads, and is not ending that.
+    /// Notes how the transfers have ended. `is_settled` means that this member leads, and is not
+    /// ending that.
     pub(super) fn tick(&mut self, cx: &Context, is_settled: bool) {
         for attempt in &mut self.0 {
             if cx.known_leader() == Some(attempt.to) {
@@ -220,8 +237,9 @@ impl Attempts {
     }
 }
 
-/// The best successor among the voters that have a `rank`. Health comes first, then the lowest rank, and then the longest log. The latest
-/// response breaks a tie, because in an idle cluster a dead voter may also have the whole log.
+/// The best successor among the voters that have a `rank`. Health comes first, then the lowest
+/// rank, and then the longest log. The latest response breaks a tie, because in an idle cluster a
+/// dead voter may also have the whole log.
 pub(crate) fn choose<R: Ord>(cx: &Context, rank: impl Fn(Peer<'_>) -> Option<R>) -> Option<NodeId> {
     let ranked = cx.voters().filter_map(|peer| {
         let progress = (
@@ -280,13 +298,15 @@ pub(crate) fn preference(cx: &Context, peer: Peer<'_>) -> u64 {
     }
 }
 
-/// Orders the voters in a ring that begins at this leader. If each leader takes the next one, all get a turn before any gets a second.
+/// Orders the voters in a ring that begins at this leader. If each leader takes the next one, all
+/// get a turn before any gets a second.
 pub(super) fn turn_of(cx: &Context, id: NodeId) -> u64 {
     id.0.wrapping_sub(cx.id.0)
 }
 
 impl LeadershipState {
-    /// The transfer to begin for this reason, if the rules allow one. `fitness` is `None` without a log.
+    /// The transfer to begin for this reason, if the rules allow one. `fitness` is `None` without a
+    /// log.
     pub(crate) fn consider(
         &self,
         cx: &Context,
@@ -352,7 +372,8 @@ impl LeadershipState {
             // A healthy voter will make an offer too.
             Reason::FullDisk(_) if !is_healthy(peer) && cx.voters().any(is_healthy) => None,
             Reason::FullDisk(offered) => (id == offered).then(Rank::default),
-            // The exports of the others may be no better, so the leadership moves through all voters in turn.
+            // The exports of the others may be no better, so the leadership moves through all
+            // voters in turn.
             Reason::BlockedExport => Some((turn_of(cx, id), Duration::ZERO)),
             Reason::SlowDisk => (latency <= cx.latency_without_leader(|id| cx.latency_of(id))?)
                 .then(|| (preference(cx, peer), latency)),
@@ -366,8 +387,9 @@ impl LeadershipState {
                 let quorum_rtt = self.slow.lasting_advantage(cx, &self.quorum_rtts, id)?;
                 Some((listed_place(cx, id), quorum_rtt))
             }
-            // It would soon give the leadership away again if its disk or its link is slow. It may also have left because it cannot
-            // export, and its return would then end the transfer to another member each time.
+            // It would soon give the leadership away again if its disk or its link is slow. It may
+            // also have left because it cannot export, and its return would then end the transfer
+            // to another member each time.
             Reason::Preferred => {
                 let would_stay = is_healthy(peer)
                     && fitness.is_none_or(|fitness| {

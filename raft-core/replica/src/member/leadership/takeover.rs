@@ -1,12 +1,14 @@
 //! How long work may outlive the lease of its leader, and how long a successor waits for it.
 //!
-//! All times count from the moment when the leader began the last round that a majority acknowledged. T is the election
-//! timeout, L the lease, G the kill delay, and d the drift of a clock, up to 1 %.
+//! All times count from the moment when the leader began the last round that a majority
+//! acknowledged. T is the election timeout, L the lease, G the kill delay, and d the drift of a
+//! clock, up to 1 %.
 //!
-//! By the leader's clock, the lease ends after L and the work after L + G. The clock may be slow, so the work may last for
-//! `(L + G) / (1 - d)`. The majority elects nobody before T by its own clocks, which may be fast: not before `T / (1 + d)`.
-//! So G fits if `L + G <= T (1 - d) / (1 + d)`. Otherwise a new leader waits until `(L + G) (1 + d) / (1 - d)` by its own
-//! clock, which may be fast too.
+//! By the leader's clock, the lease ends after L and the work after L + G. The clock may be slow,
+//! so the work may last for `(L + G) / (1 - d)`. The majority elects nobody before T by its own
+//! clocks, which may be fast: not before `T / (1 + d)`. So G fits if
+//! `L + G <= T (1 - d) / (1 + d)`. Otherwise a new leader waits until `(L + G) (1 + d) / (1 - d)`
+//! by its own clock, which may be fast too.
 
 use std::time::Duration;
 
@@ -16,8 +18,8 @@ use raft_core::Config;
 const SLOW_CLOCK: u128 = 99;
 const FAST_CLOCK: u128 = 101;
 
-/// How long work may outlive its lease without any wait for a successor: the rest of the election timeout, less clock
-/// drift of up to 1 %. Zero in plain Raft.
+/// How long work may outlive its lease without any wait for a successor: the rest of the election
+/// timeout, less clock drift of up to 1 %. Zero in plain Raft.
 pub fn kill_budget(config: &Config) -> Duration {
     let Some(lease) = config.lease() else {
         return Duration::ZERO;
@@ -26,8 +28,8 @@ pub fn kill_budget(config: &Config) -> Duration {
     guaranteed.saturating_sub(lease)
 }
 
-/// How long a new leader waits for earlier work that may outlive its lease by `kill_delay`. Zero if that fits into
-/// [`kill_budget`].
+/// How long a new leader waits for earlier work that may outlive its lease by `kill_delay`. Zero if
+/// that fits into [`kill_budget`].
 pub fn takeover_wait(config: &Config, kill_delay: Duration) -> Duration {
     if kill_delay <= kill_budget(config) {
         return Duration::ZERO;

@@ -1,15 +1,20 @@
 //! Decides every change of the voters, whether an operator, healing or scaling asks for it.
 //!
-//! Nodes with `Start::Auto` bootstrap when all nodes on their list are empty. That makes a second cluster if the other voters can commit
-//! without them. So there is one rule: **no change gives the majority to the voters that a list omits.** The lists are known only from
-//! handshakes, but an [extra node](super::scaling) is on none. So the permanent voters count as a further list, which the log knows.
+//! Nodes with `Start::Auto` bootstrap when all nodes on their list are empty. That makes a second
+//! cluster if the other voters can commit without them. So there is one rule: **no change gives the
+//! majority to the voters that a list omits.** The lists are known only from handshakes, but an
+//! [extra node](super::scaling) is on none. So the permanent voters count as a further list, which
+//! the log knows.
 //!
-//! A node id that waits for a replacement disk keeps its *place*, but has no vote. A change that leaves a list short of places is refused.
-//! One that leaves it short of votes only waits for the listed nodes to rejoin, which is always allowed.
+//! A node id that waits for a replacement disk keeps its *place*, but has no vote. A change that
+//! leaves a list short of places is refused. One that leaves it short of votes only waits for the
+//! listed nodes to rejoin, which is always allowed.
 //!
-//! Read replicas are ignored. Healing begins with a removal, so the rule applies to it too, and three listed voters of five heal one after
-//! the other. An extra node is promoted only while the permanent voters keep a strict majority, because a tie would block their healing. A
-//! leader checks only the lists of members from which it has had a handshake since its start. Any other member warns when it returns.
+//! Read replicas are ignored. Healing begins with a removal, so the rule applies to it too, and
+//! three listed voters of five heal one after the other. An extra node is promoted only while the
+//! permanent voters keep a strict majority, because a tie would block their healing. A leader
+//! checks only the lists of members from which it has had a handshake since its start. Any other
+//! member warns when it returns.
 
 use std::collections::BTreeSet;
 
@@ -93,7 +98,8 @@ impl View {
         view
     }
 
-    /// By how many places and by how many votes a list outnumbers the rest. `None` stands for the list of the permanent nodes.
+    /// By how many places and by how many votes a list outnumbers the rest. `None` stands for the
+    /// list of the permanent nodes.
     fn margins(&self, list: Option<&Ids>) -> (isize, isize) {
         let is_listed =
             |id: &NodeId| list.map_or(!self.extra.contains(id), |list| list.contains(id));
@@ -120,14 +126,16 @@ fn decide(before: &View, after: &View) -> Result<(), JoinRejected> {
     {
         let (had_places, had_votes) = before.margins(list);
         let (places, votes) = after.margins(list);
-        // A list that is short already must not block the changes that an operator needs to correct it.
+        // A list that is short already must not block the changes that an operator needs to correct
+        // it.
         let was_enough = had_places > 0 || list.is_none();
         let loses_places = places <= 0 && places < had_places && was_enough;
         let is_outvoted = votes < 0 && had_votes >= 0;
         if loses_places || is_outvoted && places <= 0 {
             return Err(refusal);
         }
-        // An extra node does not even tie. Nobody has asked for it, and it would block healing, which begins with a removal.
+        // An extra node does not even tie. Nobody has asked for it, and it would block healing,
+        // which begins with a removal.
         let least = isize::from(list.is_none());
         let is_early = votes < least && votes < had_votes && !is_removal && places > 0;
         if is_outvoted || is_early {

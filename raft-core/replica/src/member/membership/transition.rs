@@ -1,4 +1,5 @@
-//! The one way in which a leader changes the membership, whether an operator, healing or scaling asks for it.
+//! The one way in which a leader changes the membership, whether an operator, healing or scaling
+//! asks for it.
 
 use raft_core::NodeId;
 use raft_core::log::Change;
@@ -14,7 +15,8 @@ use crate::member::wire::handshake::JoinRejected;
 use crate::member::wire::incarnations::{Incarnation, Leaving, Purpose};
 use crate::member::wire::record::Update;
 
-/// What to write to the log about a node id, and the change of membership that follows it. `None` leaves a part as it is.
+/// What to write to the log about a node id, and the change of membership that follows it. `None`
+/// leaves a part as it is.
 pub(crate) struct Transition {
     pub(super) id: NodeId,
     pub(super) incarnation: Option<Incarnation>,
@@ -76,7 +78,8 @@ impl Transition {
         };
         majorities::check(cx, book, id, role, self.purpose == Purpose::Extra)
             .map_err(ChangeBlocked::Majority)?;
-        // A full member may be unable to store the entries that it is missing, and no deletion could then be committed.
+        // A full member may be unable to store the entries that it is missing, and no deletion
+        // could then be committed.
         if self.is_final() && self.would_need(cx, |peer| peer.is_full()).is_some() {
             return Err(ChangeBlocked::Space);
         }
@@ -87,7 +90,8 @@ impl Transition {
             .raft()
             .check_change(change, None)
             .map_err(ChangeBlocked::Core)?;
-        // If a voter that lags is full, the removal is never committed, and the removed one cannot help even if it returns.
+        // If a voter that lags is full, the removal is never committed, and the removed one cannot
+        // help even if it returns.
         if is_voter
             && change == Change::Remove(id)
             && !space.announcements.is_stored_without(cx, id)
@@ -95,13 +99,15 @@ impl Transition {
             cx.mark(Marker::RemovalWaitsForFollowers);
             return Err(ChangeBlocked::Core(ChangeRefusal::NoMajority));
         }
-        // A broken path between two voters does not count, because removing either of them repairs it.
+        // A broken path between two voters does not count, because removing either of them repairs
+        // it.
         let needed = self.would_need(cx, |peer| peer.impairment().is_some());
         needed.map_or(Ok(()), |id| Err(ChangeBlocked::Impaired(id)))
     }
 
-    /// An impaired voter, if those that are not impaired would lose their majority. So a cluster that has no such majority can still be
-    /// repaired, and an impaired voter can always be removed.
+    /// An impaired voter, if those that are not impaired would lose their majority. So a cluster
+    /// that has no such majority can still be repaired, and an impaired voter can always be
+    /// removed.
     fn would_need(&self, cx: &Context, is_impaired: fn(&Peer<'_>) -> bool) -> Option<NodeId> {
         let needed = |voters: &[Peer<'_>]| {
             let impaired = Vec::from_iter(voters.iter().copied().filter(is_impaired));
@@ -111,14 +117,16 @@ impl Transition {
         match self.change? {
             _ if needed(&voters).is_some() => return None,
             Change::Promote(id) => voters.push(cx.peer(id)),
-            // A silent disk makes way for a better one, so its removal must not wait for the others.
+            // A silent disk makes way for a better one, so its removal must not wait for the
+            // others.
             Change::Remove(id) if self.is_final() => voters.retain(|peer| peer.id != id),
             Change::Remove(_) | Change::AddLearner(_) | Change::Demote(_) => {}
         }
         needed(&voters)
     }
 
-    /// The entry that precedes the change, if it needs one. Call this only after a successful [`check`](Self::check).
+    /// The entry that precedes the change, if it needs one. Call this only after a successful
+    /// [`check`](Self::check).
     pub(crate) fn update(&self, cx: &mut Context, book: &AddressBook) -> Option<Update> {
         cx.require(
             book.is_settled(cx),

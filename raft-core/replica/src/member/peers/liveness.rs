@@ -1,7 +1,8 @@
-//! Whether a peer responds. There are three signs of life, and each caller chooses how old one may be.
+//! Whether a peer responds. There are three signs of life, and each caller chooses how old one may
+//! be.
 //!
-//! Any message shows that its core runs, and a response to a heartbeat shows that it also hears this leader. Followers send each other
-//! neither, so they rely on handshakes.
+//! Any message shows that its core runs, and a response to a heartbeat shows that it also hears
+//! this leader. Followers send each other neither, so they rely on handshakes.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use crate::member::wire::handshake::Handshake;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Liveness {
     Responding,
-    /// The term is too young to tell. An earlier term does not count, so an election does not hide a hung disk.
+    /// The term is too young to tell. An earlier term does not count, so an election does not hide
+    /// a hung disk.
     Unknown,
     /// This includes every peer of a member that does not lead.
     Silent,
@@ -70,7 +72,8 @@ impl<'a> Peer<'a> {
         Some(leader.answered.get(slot).copied().unwrap_or_default())
     }
 
-    /// Judges by the heartbeats of the last so many election timeouts. They are counted, so that a leader that was suspended blames nobody.
+    /// Judges by the heartbeats of the last so many election timeouts. They are counted, so that a
+    /// leader that was suspended blames nobody.
     pub(crate) fn liveness(self, timeouts: u32) -> Liveness {
         let is_recent = |answered: &Round| {
             let missed = self.state.round().0.saturating_sub(answered.0);
@@ -94,7 +97,8 @@ impl<'a> Peer<'a> {
         self.liveness(times::QUORUM_TIMEOUTS) == Liveness::Responding
     }
 
-    /// Since when it has been willing to campaign, if it has confirmed that within an election timeout.
+    /// Since when it has been willing to campaign, if it has confirmed that within an election
+    /// timeout.
     pub(crate) fn willing_since(self) -> Option<Duration> {
         let confirmed = self.record().contact.as_ref()?.acknowledged?;
         match self.record().willingness {

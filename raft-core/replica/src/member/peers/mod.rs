@@ -1,9 +1,10 @@
 //! One [`Record`] for each peer, with everything that this member has observed of its health.
 //!
-//! If each component kept its own observations, a transfer could choose the voter that the status reports as full. So only
-//! [`turn`](super::turn) writes the records, and every transfer, membership change and status reads them through a [`Peer`]. [`liveness`]
-//! tells whether it responds, [`rtt`] how fast, and [`reliability`] what it can be relied on for. Votes, commits and leases depend on none
-//! of this.
+//! If each component kept its own observations, a transfer could choose the voter that the status
+//! reports as full. So only [`turn`](super::turn) writes the records, and every transfer,
+//! membership change and status reads them through a [`Peer`]. [`liveness`] tells whether it
+//! responds, [`rtt`] how fast, and [`reliability`] what it can be relied on for. Votes, commits and
+//! leases depend on none of this.
 
 pub(super) mod liveness;
 pub(super) mod reliability;
@@ -58,7 +59,8 @@ pub(crate) struct LogHealth {
     pub(crate) is_breaking: bool,
     /// When it last told this leader that it is full.
     pub(crate) full_at: Option<Duration>,
-    /// For how many more ticks it counts as [short of space](super::space::policy::Usage::is_tight).
+    /// For how many more ticks it counts as [short of
+    /// space](super::space::policy::Usage::is_tight).
     pub(crate) tight_ticks: u32,
 }
 
@@ -71,7 +73,8 @@ pub(crate) struct Own {
     pub(crate) unrecorded_since: Option<Duration>,
 }
 
-/// A node as this member sees it now: its record, with what the core, the gate and the handshakes know. It may be this member itself.
+/// A node as this member sees it now: its record, with what the core, the gate and the handshakes
+/// know. It may be this member itself.
 #[derive(Clone, Copy)]
 pub(crate) struct Peer<'a> {
     pub(crate) id: NodeId,
@@ -118,7 +121,8 @@ impl Peers {
             .any(|record| record.log.tight_ticks > 0)
     }
 
-    /// A full follower repeats its announcement, so a lost one does no harm, and none has to be withdrawn.
+    /// A full follower repeats its announcement, so a lost one does no harm, and none has to be
+    /// withdrawn.
     pub(crate) fn expire_full(&mut self, now: Duration, leads: bool) {
         for record in self.records.values_mut() {
             record
@@ -142,7 +146,8 @@ impl Peers {
         }
     }
 
-    /// Forgets the nodes that are not members. A node that is joining may not know yet that its leader is one.
+    /// Forgets the nodes that are not members. A node that is joining may not know yet that its
+    /// leader is one.
     pub(crate) fn retain_members(&mut self, state: &State) {
         let is_member = |id| state.membership().slot_of(id).is_some();
         self.records

@@ -1,8 +1,9 @@
 //! What a member can be relied on for.
 //!
-//! A voter may run and respond to an operator, yet be of no use in a majority: its disk hangs or is full, its state machine is stuck, it cannot
-//! store a vote, or it does not hear another voter. Only the leader sees all of that. The voters without an [impairment](Peer::voter_impairment) store
-//! entries and hear each other, so any majority of them elects a leader and commits.
+//! A voter may run and respond to an operator, yet be of no use in a majority: its disk hangs or is
+//! full, its state machine is stuck, it cannot store a vote, or it does not hear another voter.
+//! Only the leader sees all of that. The voters without an [impairment](Peer::voter_impairment)
+//! store entries and hear each other, so any majority of them elects a leader and commits.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +21,8 @@ use crate::member::wire::trailer::{ElectionHealth, FollowerReport};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Suitability {
     Healthy,
-    /// The leader does not count on it, or it has a condition that makes it a worse leader. It may still be better than a slow leader.
+    /// The leader does not count on it, or it has a condition that makes it a worse leader. It may
+    /// still be better than a slow leader.
     Impaired,
     /// It would have to pass the leadership on.
     Unfit,
@@ -29,8 +31,8 @@ pub(crate) enum Suitability {
 }
 
 impl Peer<'_> {
-    /// Whether its latest handshake has come from a disk that takes no part in this cluster, because it is empty, was refused or
-    /// replaced, or belongs to another cluster.
+    /// Whether its latest handshake has come from a disk that takes no part in this cluster,
+    /// because it is empty, was refused or replaced, or belongs to another cluster.
     pub(crate) fn is_excluded(self) -> bool {
         let handshake = self.handshakes.get(&self.id);
         handshake
@@ -75,7 +77,8 @@ impl Peer<'_> {
         process.is_some_and(|process| process.health.has_program) && !self.is_excluded()
     }
 
-    /// Whether it has found its database damaged. This holds while it is down, because a restart repairs nothing.
+    /// Whether it has found its database damaged. This holds while it is down, because a restart
+    /// repairs nothing.
     pub(crate) fn is_damaged(self) -> bool {
         let process = self
             .handshakes
@@ -112,8 +115,9 @@ impl Peer<'_> {
         }
     }
 
-    /// A vote replaces a file, which can fail while appending to the log works. The file `disk` is replaced in the same way after every write
-    /// of the log, so it shows that before an election does.
+    /// A vote replaces a file, which can fail while appending to the log works. The file `disk` is
+    /// replaced in the same way after every write of the log, so it shows that before an election
+    /// does.
     pub(crate) fn cannot_vote(self) -> bool {
         let since = self.own().and_then(|own| own.unrecorded_since);
         since.is_some_and(|at| !self.is_within(at, times::REPLACE_FILE_TIMEOUTS))
@@ -132,7 +136,8 @@ impl Peer<'_> {
         self.report().is_some_and(|report| !report.is_caught_up)
     }
 
-    /// Whether this leader has no reason to doubt that it serves its clients. Every member is briefly behind after its start.
+    /// Whether this leader has no reason to doubt that it serves its clients. Every member is
+    /// briefly behind after its start.
     pub(crate) fn can_serve(self) -> bool {
         let since = self.record().log.behind_since.filter(|_| self.is_behind());
         let stays_behind = since.is_some_and(|at| !self.is_within(at, times::LASTING_TIMEOUTS));
@@ -162,8 +167,9 @@ impl Peer<'_> {
             .or(misses_voters.then_some(Impairment::MissesVoters))
     }
 
-    /// Whether it has a link in both directions to a voter that is silent towards this leader. The silence must have lasted until this peer
-    /// would have reported a voter that is down or receives nothing.
+    /// Whether it has a link in both directions to a voter that is silent towards this leader. The
+    /// silence must have lasted until this peer would have reported a voter that is down or
+    /// receives nothing.
     pub(crate) fn bridges_to(self, voter: Peer<'_>) -> bool {
         let timeouts = times::RECENT_HANDSHAKE_TIMEOUTS + times::SILENCE_TIMEOUTS;
         let ElectionHealth { unheard, deaf, .. } = self.record().log.election_health;
@@ -208,7 +214,8 @@ impl Peer<'_> {
             .map_or(0, |slot| 1 << slot)
     }
 
-    /// For this member itself: what it reports to its leader. A hung voter sends no handshakes, although its transport runs.
+    /// For this member itself: what it reports to its leader. A hung voter sends no handshakes,
+    /// although its transport runs.
     pub(crate) fn own_election_health(self) -> ElectionHealth {
         let is_heard = |peer: Peer<'_>| {
             peer.recent_handshake().is_some()

@@ -1,7 +1,8 @@
 //! The shortest recent round trip to one peer.
 //!
-//! A queue, a pause or a slow write of the vote only ever lengthens a round trip. The minimum therefore describes the link itself, and the
-//! cluster's own traffic does not make a leader look distant.
+//! A queue, a pause or a slow write of the vote only ever lengthens a round trip. The minimum
+//! therefore describes the link itself, and the cluster's own traffic does not make a leader look
+//! distant.
 
 use crate::member::times;
 use std::collections::VecDeque;
@@ -26,7 +27,8 @@ impl Window {
         }
     }
 
-    /// `None` unless two slots have a round trip, because the responses that waited during a pause all arrive at once.
+    /// `None` unless two slots have a round trip, because the responses that waited during a pause
+    /// all arrive at once.
     pub(super) fn shortest(&self, now: Duration, period: Duration) -> Option<Duration> {
         let recent = self
             .0

@@ -1,9 +1,12 @@
-//! Decides when the cluster activates a new [version](crate::StateMachine::VERSION) of the state machine, which cannot be undone.
+//! Decides when the cluster activates a new [version](crate::StateMachine::VERSION) of the state
+//! machine, which cannot be undone.
 //!
-//! Each process announces in the log which version it supports and allows. The invariant is that no entry raises the version above the
-//! latest earlier announcement of any [holder](AddressBook::version_holders). Replicas cannot enforce that, because earlier releases would
-//! apply the same entry differently. So the leader raises the version only when it has applied every announcement in its log.
-//! The exception is [`MIN_VERSION`](crate::StateMachine::MIN_VERSION), which needs no announcement.
+//! Each process announces in the log which version it supports and allows. The invariant is that no
+//! entry raises the version above the latest earlier announcement of any
+//! [holder](AddressBook::version_holders). Replicas cannot enforce that, because earlier releases
+//! would apply the same entry differently. So the leader raises the version only when it has
+//! applied every announcement in its log. The exception is
+//! [`MIN_VERSION`](crate::StateMachine::MIN_VERSION), which needs no announcement.
 
 use raft_core::{LogIndex, NodeId};
 use tracing::warn;
@@ -47,7 +50,8 @@ impl Activation {
             return None;
         }
         let holders = book.version_holders(cx).into_iter();
-        // This process has perhaps not announced its limit yet, but need not wait for that to respect it.
+        // This process has perhaps not announced its limit yet, but need not wait for that to
+        // respect it.
         let allowed = holders
             .map(|id| announced_by(versions, id))
             .chain(cx.settings.max_version);

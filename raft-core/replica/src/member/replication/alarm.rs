@@ -1,4 +1,5 @@
-//! On the leader, notifies the local client session when the [alarm](crate::StateMachine::alarm) of the state is due.
+//! On the leader, notifies the local client session when the [alarm](crate::StateMachine::alarm) of
+//! the state is due.
 
 use std::time::Duration;
 

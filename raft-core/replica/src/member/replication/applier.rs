@@ -1,4 +1,5 @@
-//! Gives committed entries and snapshots to the state machine, and tracks how far it has applied them.
+//! Gives committed entries and snapshots to the state machine, and tracks how far it has applied
+//! them.
 
 use std::time::Duration;
 
@@ -27,7 +28,8 @@ pub(crate) struct Applier {
     loading: Vec<LogPosition>,
     /// How many of their jobs have not ended.
     queued_loads: usize,
-    /// Why a database has rejected the last of them. That of an earlier one does not matter, because the next import replaces it.
+    /// Why a database has rejected the last of them. That of an earlier one does not matter,
+    /// because the next import replaces it.
     rejection: Option<String>,
     unsaved_since: Option<Duration>,
     sync_at: Option<Duration>,

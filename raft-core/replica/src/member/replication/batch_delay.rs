@@ -1,4 +1,5 @@
-//! The delay with which a busy member batches work that no client is waiting for. Fewer wake-ups and syncs save CPU time.
+//! The delay with which a busy member batches work that no client is waiting for. Fewer wake-ups
+//! and syncs save CPU time.
 
 use std::time::Duration;
 
@@ -27,7 +28,8 @@ impl BatchDelay {
         self.ends = cx.now + cx.snapshot_kind.batch_delays() * delay(cx);
     }
 
-    /// Turns the delay off for a while, because a client at the receiver has begun a write or a read.
+    /// Turns the delay off for a while, because a client at the receiver has begun a write or a
+    /// read.
     pub(super) fn hurry(&mut self, cx: &Context) {
         self.suspended_until = cx.now + cx.settings.config.heartbeat_interval();
     }

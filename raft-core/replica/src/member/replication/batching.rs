@@ -1,7 +1,9 @@
-//! On a busy leader, holds back messages for a short [delay](super::batch_delay) if no client is waiting for them.
+//! On a busy leader, holds back messages for a short [delay](super::batch_delay) if no client is
+//! waiting for them.
 //!
-//! A new commit index is sent with the next entries. Entries for a follower are held back if it does not vote or if faster followers form
-//! a majority, so that it syncs less often. If a fast follower fails, commits wait for one delay, after which another follower ranks first.
+//! A new commit index is sent with the next entries. Entries for a follower are held back if it
+//! does not vote or if faster followers form a majority, so that it syncs less often. If a fast
+//! follower fails, commits wait for one delay, after which another follower ranks first.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -27,7 +29,8 @@ struct Follower {
     /// The commit index in the latest message that was sent.
     sent_commit: LogIndex,
     held: Option<AppendEntries>,
-    /// Its last acknowledged entry, and how early that response came. A faster follower has a greater rank.
+    /// Its last acknowledged entry, and how early that response came. A faster follower has a
+    /// greater rank.
     rank: (LogIndex, Reverse<u64>),
 }
 
@@ -74,7 +77,8 @@ impl Batching {
         [earlier, Some(message)]
     }
 
-    /// Whether no commit waits for a follower, because it does not vote or is not among the fastest majority.
+    /// Whether no commit waits for a follower, because it does not vote or is not among the fastest
+    /// majority.
     fn is_spare(&self, cx: &Context, id: NodeId) -> bool {
         let members = cx.state().membership();
         let rank = |id| self.followers.get(&id).map(|follower| follower.rank);
@@ -102,7 +106,8 @@ impl Batching {
         }
     }
 
-    /// Returns the followers that are due to hear the commit index, and the messages that have waited for long enough.
+    /// Returns the followers that are due to hear the commit index, and the messages that have
+    /// waited for long enough.
     pub(crate) fn poll(&mut self, cx: &Context) -> (Vec<NodeId>, Vec<(NodeId, AppendEntries)>) {
         let commit = cx.state().commit();
         let mut uninformed = Vec::new();
@@ -121,7 +126,8 @@ impl Batching {
         (uninformed, due)
     }
 
-    /// This is set even if nothing is held back, because a deadline that comes and goes would wake the driver with each commit.
+    /// This is set even if nothing is held back, because a deadline that comes and goes would wake
+    /// the driver with each commit.
     pub(crate) fn deadline(&self, now: Duration) -> Option<Duration> {
         self.followers
             .values()

@@ -1,15 +1,18 @@
 //! Notices that a link breaks again and again before a request or an entry has got through.
 //!
-//! Whatever a broken link has lost is sent again at once. If the transport cannot carry a packet of that size, it breaks the next link too.
-//! The member would retry as fast as it can connect, and the status of a follower would look healthy, because no entry waits in its log.
+//! Whatever a broken link has lost is sent again at once. If the transport cannot carry a packet of
+//! that size, it breaks the next link too. The member would retry as fast as it can connect, and
+//! the status of a follower would look healthy, because no entry waits in its log.
 
 use crate::member::times;
 
-/// From this many breaks in a row, the member tries only once per election timeout, and the status reports them.
+/// From this many breaks in a row, the member tries only once per election timeout, and the status
+/// reports them.
 const MAX_BREAKS: u32 = 4;
 
-/// `T` measures progress. For entries it is the index that the follower acknowledges. For requests it is the size of an entry from the
-/// leader, because one that is as large as the request shows that the transport carries it.
+/// `T` measures progress. For entries it is the index that the follower acknowledges. For requests
+/// it is the size of an entry from the leader, because one that is as large as the request shows
+/// that the transport carries it.
 #[derive(Default)]
 pub(crate) struct Breaks<T> {
     /// The progress that would confirm what was sent over the present link.

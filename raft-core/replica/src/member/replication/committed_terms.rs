@@ -1,5 +1,6 @@
-//! The starts of the terms that this member has committed. They outlive compaction, so that it can still
-//! [compare its history](crate::member::identity::lost_writes) with that of a peer. No snapshot may overwrite them before that comparison.
+//! The starts of the terms that this member has committed. They outlive compaction, so that it can
+//! still [compare its history](crate::member::identity::lost_writes) with that of a peer. No
+//! snapshot may overwrite them before that comparison.
 
 use bytes::Bytes;
 use raft_core::engine::Entry;
@@ -16,8 +17,9 @@ const MAX_TERM_STARTS: usize = 16;
 pub(crate) struct CommittedTerms {
     /// In ascending order. The terms that a snapshot has skipped are missing.
     starts: Vec<TermStart>,
-    /// The last committed entry, if this process has seen its term from the start and has found no request in it yet. After a restart or
-    /// a snapshot in the middle of a term, the next request is not the first one, and its checksum would differ from that of the peers.
+    /// The last committed entry, if this process has seen its term from the start and has found no
+    /// request in it yet. After a restart or a snapshot in the middle of a term, the next request
+    /// is not the first one, and its checksum would differ from that of the peers.
     without_request: Option<LogPosition>,
 }
 

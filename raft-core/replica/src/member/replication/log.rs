@@ -1,9 +1,11 @@
-//! The log as the member sees it: the entries in memory, and the queue of jobs that write, read and delete its files.
+//! The log as the member sees it: the entries in memory, and the queue of jobs that write, read and
+//! delete its files.
 //!
-//! One job runs at a time. A job that finds no space leaves the files unchanged and is retried, so a full disk never loses an entry.
+//! One job runs at a time. A job that finds no space leaves the files unchanged and is retried, so
+//! a full disk never loses an entry.
 //!
-//! Only a leader with this member's cluster id makes it truncate entries, and those were never committed. If the member knows that they
-//! were, it exits instead.
+//! Only a leader with this member's cluster id makes it truncate entries, and those were never
+//! committed. If the member knows that they were, it exits instead.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -48,7 +50,8 @@ pub(crate) struct Log {
     syncing_bytes: usize,
     syncing_last: LogPosition,
     tasks: VecDeque<LogTask>,
-    /// At most one for each reader. Reads alternate with the other tasks, and continue on a full disk.
+    /// At most one for each reader. Reads alternate with the other tasks, and continue on a full
+    /// disk.
     reads: VecDeque<ReadRequest>,
     has_read: bool,
     running: Option<(Awaited, Duration)>,
@@ -56,8 +59,9 @@ pub(crate) struct Log {
     is_installing: bool,
     /// When the log first changed after its end was last recorded.
     end_changed_at: Option<Duration>,
-    /// The last committed entry, which is recorded with the end. If a restarted leader had forgotten it, a follower with a smaller disk would have to
-    /// store the whole log before it could compact any of it.
+    /// The last committed entry, which is recorded with the end. If a restarted leader had
+    /// forgotten it, a follower with a smaller disk would have to store the whole log before it
+    /// could compact any of it.
     pub(crate) commit: LogPosition,
     /// The length of the log's files.
     bytes: u64,
@@ -184,7 +188,8 @@ impl Log {
         self.syncs
     }
 
-    /// How long the entries of the sync that has just ended have waited for jobs that take a healthy disk no time.
+    /// How long the entries of the sync that has just ended have waited for jobs that take a
+    /// healthy disk no time.
     pub(crate) fn take_held_up(&mut self) -> Duration {
         std::mem::take(&mut self.held_up)
     }
@@ -255,7 +260,8 @@ impl Log {
 
     /// Deletes entries from the disk, because a snapshot on stable storage holds them.
     ///
-    /// This replaces a deletion that is still waiting. On a slow disk, they would otherwise queue up in front of the writes without limit.
+    /// This replaces a deletion that is still waiting. On a slow disk, they would otherwise queue
+    /// up in front of the writes without limit.
     pub(crate) fn delete(&mut self, through: LogPosition, members: Membership, is_urgent: bool) {
         let is_deletion = |task: &LogTask| matches!(task, LogTask::Delete { .. });
         let waiting = self.tasks.iter().position(is_deletion);
@@ -363,7 +369,8 @@ impl Log {
         }
     }
 
-    /// The writes wait until the removal ends. So a leader that is much slower than its followers is not excused, and gets replaced.
+    /// The writes wait until the removal ends. So a leader that is much slower than its followers
+    /// is not excused, and gets replaced.
     fn continue_removal(&mut self, cx: &mut Context, removal: Removal, took: Duration) {
         self.tasks.push_front(LogTask::Remove(removal));
         if cx.is_job_excusable(took) {
@@ -373,8 +380,9 @@ impl Log {
         }
     }
 
-    /// Starts the next task. Call this only while the state file is not being written. Under a known quota, a probe would take the
-    /// space of a snapshot that is being stored. An unknown quota must be found even then, because the log keeps growing.
+    /// Starts the next task. Call this only while the state file is not being written. Under a
+    /// known quota, a probe would take the space of a snapshot that is being stored. An unknown
+    /// quota must be found even then, because the log keeps growing.
     pub(crate) fn start_job(&mut self, cx: &mut Context, space: &Space, snapshots: SnapshotSpace) {
         if self.running.is_some() {
             return;
@@ -438,8 +446,8 @@ impl Log {
         }
         if !result.is_done {
             cx.mark(Marker::LogWriteRetried);
-            // Nothing was acknowledged, and the log is unchanged. The member falls silent like one whose disk hangs, and
-            // continues when there is space.
+            // Nothing was acknowledged, and the log is unchanged. The member falls silent like one
+            // whose disk hangs, and continues when there is space.
             self.retry_at = cx.now + times::DISK_RETRY;
             match result.task {
                 // These can wait, and must not hold up a deletion.

@@ -1,6 +1,8 @@
-//! Log replication: the path of a command from a client to the log, to the followers and to the state machine.
+//! Log replication: the path of a command from a client to the log, to the followers and to the
+//! state machine.
 //!
-//! The core decides which entries exist and which are committed, but sees only their indexes and terms. These modules move the bytes:
+//! The core decides which entries exist and which are committed, but sees only their indexes and
+//! terms. These modules move the bytes:
 //!
 //! | step | module |
 //! |---|---|
@@ -12,8 +14,9 @@
 //! | once committed, it goes to the state machine | [`restart`], [`applier`] |
 //! | a linearizable read waits for the entries before it | [`reads`], [`pending_reads`] |
 //!
-//! The invariants are that the core hears of a sync only after the entries are durable, that the state machine gets only committed
-//! entries and gets them in order, and that every queue has a limit. Anything that is dropped at a limit is retried by its sender.
+//! The invariants are that the core hears of a sync only after the entries are durable, that the
+//! state machine gets only committed entries and gets them in order, and that every queue has a
+//! limit. Anything that is dropped at a limit is retried by its sender.
 
 pub(super) mod activation;
 pub(super) mod alarm;

@@ -1,8 +1,9 @@
 //! Keeps a follower that stores no entries from filling the table of sessions.
 //!
-//! A follower repeats the request for a session until it has applied it, and each copy in the log opens another session. With a full or
-//! hanging disk, that would add thousands per hour to every snapshot, and could evict those of other clients. A copy is useless while the
-//! follower has not stored the previous one, which comes earlier in the log.
+//! A follower repeats the request for a session until it has applied it, and each copy in the log
+//! opens another session. With a full or hanging disk, that would add thousands per hour to every
+//! snapshot, and could evict those of other clients. A copy is useless while the follower has not
+//! stored the previous one, which comes earlier in the log.
 
 use raft_core::{LogIndex, NodeId};
 
@@ -10,7 +11,8 @@ use crate::member::context::Context;
 use crate::member::node_map::NodeMap;
 use crate::request::opens_session;
 
-/// On a leader: each follower's latest request for a session that was proposed in this term, and its index.
+/// On a leader: each follower's latest request for a session that was proposed in this term, and
+/// its index.
 #[derive(Default)]
 pub(super) struct Openings(NodeMap<(Vec<u8>, LogIndex)>);
 

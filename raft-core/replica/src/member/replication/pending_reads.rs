@@ -1,7 +1,8 @@
 //! Decides when a linearizable read may run on the state machine.
 //!
-//! A read is stale if it misses a command that was acknowledged before it began. So it needs a read index that was determined after it
-//! began, and the state machine must have applied that index. Every driver uses this one rule, so the simulator checks it for all of them.
+//! A read is stale if it misses a command that was acknowledged before it began. So it needs a read
+//! index that was determined after it began, and the state machine must have applied that index.
+//! Every driver uses this one rule, so the simulator checks it for all of them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,10 +13,11 @@ use crate::member::admin::Token;
 use crate::member::io::Input;
 use crate::member::status::report::view::View;
 
-/// The linearizable reads of one member, for a driver that runs the [`Parts`](crate::member::Parts) itself. [`Inline`](crate::member::Inline) has its own.
+/// The linearizable reads of one member, for a driver that runs the [`Parts`](crate::member::Parts)
+/// itself. [`Inline`](crate::member::Inline) has its own.
 ///
-/// A read index that is valid for one read is also valid for all earlier ones. So reads become ready in the order in which they began,
-/// and an abandoned read takes no memory.
+/// A read index that is valid for one read is also valid for all earlier ones. So reads become
+/// ready in the order in which they began, and an abandoned read takes no memory.
 #[derive(Debug, Default)]
 pub struct PendingReads {
     applied: LogIndex,
@@ -26,18 +28,21 @@ pub struct PendingReads {
 }
 
 impl PendingReads {
-    /// Whether a read may proceed at once: this member holds the leader's lease, and has applied all that it has committed.
+    /// Whether a read may proceed at once: this member holds the leader's lease, and has applied
+    /// all that it has committed.
     ///
-    /// `view` is the latest [published](crate::member::Output::Publish) one. Take it after the read has arrived, and then read the clock.
+    /// `view` is the latest [published](crate::member::Output::Publish) one. Take it after the read
+    /// has arrived, and then read the clock.
     pub fn is_latest(&self, view: &View, now: Duration) -> bool {
         view.read_index(now)
             .is_some_and(|index| index <= self.applied)
     }
 
-    /// Begins a read. Without a lease, the member must determine the read index: give it the returned input.
+    /// Begins a read. Without a lease, the member must determine the read index: give it the
+    /// returned input.
     ///
-    /// Take `view` and `now` as for [`is_latest`](PendingReads::is_latest), and after the previous call of this method: the read index
-    /// that they show also releases the earlier reads.
+    /// Take `view` and `now` as for [`is_latest`](PendingReads::is_latest), and after the previous
+    /// call of this method: the read index that they show also releases the earlier reads.
     #[must_use]
     pub fn begin(&mut self, view: &View, now: Duration) -> (Token, Option<Input>) {
         self.last_begun.0 += 1;
@@ -56,7 +61,8 @@ impl PendingReads {
         self.release();
     }
 
-    /// Records [`Machine::applied`](crate::member::Machine::applied). Call it after each job of the state machine.
+    /// Records [`Machine::applied`](crate::member::Machine::applied). Call it after each job of the
+    /// state machine.
     pub fn set_applied(&mut self, applied: LogIndex) {
         self.applied = applied;
         self.release();

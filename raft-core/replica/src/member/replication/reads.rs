@@ -1,7 +1,9 @@
-//! Finds the *read index* of linearizable reads: the entry that the state machine must have applied before a read may run.
+//! Finds the *read index* of linearizable reads: the entry that the state machine must have applied
+//! before a read may run.
 //!
-//! The leader gets it from the core, and a follower asks the leader. An index is valid only for reads that began before it was
-//! requested. It is then valid for all of them, so any number of pending reads needs constant memory.
+//! The leader gets it from the core, and a follower asks the leader. An index is valid only for
+//! reads that began before it was requested. It is then valid for all of them, so any number of
+//! pending reads needs constant memory.
 
 use std::collections::VecDeque;
 
@@ -16,7 +18,8 @@ use crate::member::links::Links;
 use crate::member::node_map::NodeMap;
 use crate::member::wire::frames::ControlMessage;
 
-/// How many retried requests may still get their response. On a slow link, a response takes longer than the retry interval.
+/// How many retried requests may still get their response. On a slow link, a response takes longer
+/// than the retry interval.
 const MAX_ASKED: usize = 64;
 
 pub(crate) struct Reads {
@@ -26,7 +29,8 @@ pub(crate) struct Reads {
     own: Option<(Read, Token)>,
     /// A leader's reads for its followers, with the ids of their requests.
     for_peers: NodeMap<(Read, u64)>,
-    /// A follower's requests without a response, each with its commit index at that time. Reads that begin meanwhile share the next one.
+    /// A follower's requests without a response, each with its commit index at that time. Reads
+    /// that begin meanwhile share the next one.
     asked: VecDeque<(u64, Token, LogIndex)>,
     request: u64,
     /// The age of the latest request, in ticks.
@@ -34,7 +38,8 @@ pub(crate) struct Reads {
 }
 
 impl Reads {
-    /// Request ids start at a random number, so that a response to a request of an earlier process is ignored.
+    /// Request ids start at a random number, so that a response to a request of an earlier process
+    /// is ignored.
     pub(crate) fn new(request: u64) -> Reads {
         Reads {
             latest: None,
@@ -128,7 +133,8 @@ impl Reads {
         }
     }
 
-    /// A real leader knows all that was committed before the request. An old copy of an only voter does not, but can elect itself.
+    /// A real leader knows all that was committed before the request. An old copy of an only voter
+    /// does not, but can elect itself.
     pub(crate) fn responded(&mut self, cx: &mut Context, request: u64, index: LogIndex) {
         if let Some(&(_, token, commit)) = self.asked.iter().find(|read| read.0 == request)
             && commit <= index

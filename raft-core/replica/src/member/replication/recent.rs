@@ -1,4 +1,5 @@
-//! The entries in memory: the new ones, and a few applied ones for followers that lag a little. The disk has all earlier ones.
+//! The entries in memory: the new ones, and a few applied ones for followers that lag a little. The
+//! disk has all earlier ones.
 
 use std::collections::VecDeque;
 
@@ -123,7 +124,8 @@ impl Recent {
         self.last = LogPosition { term, index };
     }
 
-    /// Releases entries that the state machine has been given, which are committed and on disk. The latest `kept` bytes stay.
+    /// Releases entries that the state machine has been given, which are committed and on disk. The
+    /// latest `kept` bytes stay.
     pub(crate) fn release(&mut self, through: LogIndex, kept: usize) {
         self.old = Chunk::default();
         let count = self.count_through(through).max(self.applying_count);

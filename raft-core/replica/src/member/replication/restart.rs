@@ -1,4 +1,5 @@
-//! Replays the log after a restart. Entries are read in chunks, as fast as the state machine applies them, so memory use is bounded.
+//! Replays the log after a restart. Entries are read in chunks, as fast as the state machine
+//! applies them, so memory use is bounded.
 
 use raft_core::{LogIndex, LogPosition};
 

@@ -1,9 +1,11 @@
 //! Notices that the requests of a follower never come back as entries.
 //!
-//! A stream can lose everything without breaking. No entry then waits in any log, so the cluster would look healthy while the follower's
-//! clients hang. One request at a time is watched. A leader may drop a single one, so only several in a row count.
+//! A stream can lose everything without breaking. No entry then waits in any log, so the cluster
+//! would look healthy while the follower's clients hang. One request at a time is watched. A leader
+//! may drop a single one, so only several in a row count.
 //!
-//! The report ends with the next response or leader, or [`times::LAST_RETRY_TIMEOUTS`] after the last attempt.
+//! The report ends with the next response or leader, or [`times::LAST_RETRY_TIMEOUTS`] after the
+//! last attempt.
 
 use std::time::Duration;
 
@@ -14,7 +16,8 @@ use crate::member::context::Context;
 use crate::member::times;
 
 const MAX_MISSES: u32 = 2;
-/// A request is recognized by its length and this many bytes, which include its session and its numbers.
+/// A request is recognized by its length and this many bytes, which include its session and its
+/// numbers.
 const PREFIX: usize = 64;
 
 #[derive(Default)]

@@ -1,7 +1,9 @@
-//! How long a snapshot or an export takes, and therefore how long a member pauses before one that may be useless.
+//! How long a snapshot or an export takes, and therefore how long a member pauses before one that
+//! may be useless.
 //!
-//! An attempt that has waited for a hanging disk says nothing about the next one. If it set the pause, a hang of a minute would keep a
-//! full follower waiting for ten more. So the cost is the shorter of the latest two attempts, and the first one counts as free.
+//! An attempt that has waited for a hanging disk says nothing about the next one. If it set the
+//! pause, a hang of a minute would keep a full follower waiting for ten more. So the cost is the
+//! shorter of the latest two attempts, and the first one counts as free.
 
 use crate::member::times;
 use std::time::Duration;

@@ -1,14 +1,17 @@
 //! Keeps the damage of one database from stopping the members that need a copy of it.
 //!
-//! A member that knows of its damage [avoids leading](crate::member::comparison::divergence), and its exports fail. If it leads all the
-//! same, a node that needs a snapshot can only wait, and says why.
+//! A member that knows of its damage [avoids leading](crate::member::comparison::divergence), and
+//! its exports fail. If it leads all the same, a node that needs a snapshot can only wait, and says
+//! why.
 //!
-//! A member that does not know of it sends a damaged export, which the receiver's database rejects. By then the receiver has deleted the
-//! entries before that export, so its database counts as [missing](super::missing). A checkpoint replaces the export. That frees the space
-//! for the next one, and a restart finds the same state.
+//! A member that does not know of it sends a damaged export, which the receiver's database rejects.
+//! By then the receiver has deleted the entries before that export, so its database counts as
+//! [missing](super::missing). A checkpoint replaces the export. That frees the space for the next
+//! one, and a restart finds the same state.
 //!
-//! If the receiver was elected during the import, it steps down. After a crash before the checkpoint, it rejects the export again. The next
-//! export must reach the last entry of the rejected one. A member passes a received export on only after it has imported it, or while that
+//! If the receiver was elected during the import, it steps down. After a crash before the
+//! checkpoint, it rejects the export again. The next export must reach the last entry of the
+//! rejected one. A member passes a received export on only after it has imported it, or while that
 //! import waits for free space.
 
 use raft_core::{LogPosition, NodeId};

@@ -1,16 +1,17 @@
 //! Decides when the members store a small state in the file `last-state` while they run.
 //!
-//! Most programs are killed instead of shut down, and take no snapshot for a long time. A new binary
-//! would replay their whole log, so an edited `apply` would rewrite the past, and a removed field
-//! would go unnoticed.
+//! Most programs are killed instead of shut down, and take no snapshot for a long time. A new
+//! binary would replay their whole log, so an edited `apply` would rewrite the past, and a removed
+//! field would go unnoticed.
 //!
 //! All members must store the state after the same entry. Otherwise an edited `apply` would replay
 //! another suffix of the log on each, and no two would be equal. So the leader proposes a *mark*,
 //! which is an empty request that every release skips, and each member stores the state that it has
 //! there.
 //!
-//! A mark is due when commands have paused, or have continued for a while, but only once the earlier
-//! writes are paid for. Every member keeps that account, so a change of leader does not reset it.
+//! A mark is due when commands have paused, or have continued for a while, but only once the
+//! earlier writes are paid for. Every member keeps that account, so a change of leader does not
+//! reset it.
 
 use std::time::Duration;
 

@@ -34,7 +34,8 @@ impl Snapshots {
             && log.is_measured()
     }
 
-    /// The checkpoint of an unfinished export does not count. It takes no space to speak of, and may stay for ever.
+    /// The checkpoint of an unfinished export does not count. It takes no space to speak of, and
+    /// may stay for ever.
     fn keeps_older_snapshot(&self) -> bool {
         let exports = self.compaction.exports.as_ref();
         self.pruning
@@ -50,7 +51,8 @@ impl Snapshots {
         if is_settled {
             self.capacity = Some(measured);
         } else if self.compaction.is_writing() {
-            // The disk may shrink during a long snapshot, or show its quota. The partial file explains only this much of a loss.
+            // The disk may shrink during a long snapshot, or show its quota. The partial file
+            // explains only this much of a loss.
             let at_most = measured.saturating_add(snapshot + self.compaction.growth());
             self.capacity = self.capacity.map(|known| known.min(at_most));
         }

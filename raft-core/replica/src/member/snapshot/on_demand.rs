@@ -1,7 +1,8 @@
 //! Compacts the log when the application asks for it, instead of when it has grown.
 //!
-//! A request names a target: the last entry that was committed when it arrived. It needs a snapshot of that entry, and then the deletion
-//! of the log files before that snapshot. Every request gets exactly one reply, because its sender waits without a time limit.
+//! A request names a target: the last entry that was committed when it arrived. It needs a snapshot
+//! of that entry, and then the deletion of the log files before that snapshot. Every request gets
+//! exactly one reply, because its sender waits without a time limit.
 
 use std::collections::VecDeque;
 

@@ -1,5 +1,5 @@
-//! Deletes old snapshot files, except those that a follower is downloading or the state machine is loading. When space is short, it
-//! also deletes what this cluster has left in `aside/`.
+//! Deletes old snapshot files, except those that a follower is downloading or the state machine is
+//! loading. When space is short, it also deletes what this cluster has left in `aside/`.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ pub(super) struct Pruning {
     /// What the latest job was told to keep.
     kept: Kept,
     is_running: bool,
-    /// The latest snapshots that were found corrupt. They are set aside for inspection instead of being deleted.
+    /// The latest snapshots that were found corrupt. They are set aside for inspection instead of
+    /// being deleted.
     corrupt: Vec<LogPosition>,
     next_aside: Duration,
 }
@@ -53,7 +54,8 @@ impl Pruning {
         self.corrupt.truncate(MAX_CORRUPT);
     }
 
-    /// Makes the next call of [`poll`](Self::poll) start a job, even if the same snapshots are to be kept.
+    /// Makes the next call of [`poll`](Self::poll) start a job, even if the same snapshots are to
+    /// be kept.
     pub(super) fn run_again(&mut self) {
         self.kept = Kept::default();
     }

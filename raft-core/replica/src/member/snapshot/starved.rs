@@ -1,10 +1,12 @@
 //! Reports a follower that cannot catch up because the leader's disk is too small.
 //!
-//! A transfer needs its snapshot and all entries that are written meanwhile. If those do not fit, writes win:
-//! [`retention`](super::retention) deletes the entries, and the follower starts over. That may repeat for as long as the load lasts.
+//! A transfer needs its snapshot and all entries that are written meanwhile. If those do not fit,
+//! writes win: [`retention`](super::retention) deletes the entries, and the follower starts over.
+//! That may repeat for as long as the load lasts.
 //!
-//! If writes take the fraction f of the follower's link, the policy implies that the disk must hold the state 2 + 4f / (1 − f) times, plus
-//! the reserve. That is an estimate, so prefer the reference's sizing rule, which has been tested.
+//! If writes take the fraction f of the follower's link, the policy implies that the disk must hold
+//! the state 2 + 4f / (1 − f) times, plus the reserve. That is an estimate, so prefer the
+//! reference's sizing rule, which has been tested.
 
 use raft_core::NodeId;
 use raft_core::state::SendMode;
@@ -16,7 +18,8 @@ use crate::member::markers::Marker;
 use crate::member::node_map::NodeMap;
 use crate::member::wire::cause::Cause;
 
-/// The first attempt may have begun with an old snapshot, so only a second loss shows that the space does not suffice.
+/// The first attempt may have begun with an old snapshot, so only a second loss shows that the
+/// space does not suffice.
 const LOSSES_BEFORE_REPORT: u32 = 2;
 
 #[derive(Default)]

@@ -1,4 +1,5 @@
-//! Tells clients and peers when this member or a majority is short of space. An announcement expires unless it is repeated.
+//! Tells clients and peers when this member or a majority is short of space. An announcement
+//! expires unless it is repeated.
 
 use std::time::Duration;
 
@@ -25,8 +26,9 @@ pub(crate) struct Announcements {
     last_writes: LastWrites,
 }
 
-/// A full leader transfers its leadership, and stops its program for that. A program that could not save its progress then would lose it,
-/// or retry until it is killed. So the leader's own clients may write during the stop, for as long as the leader admits their requests.
+/// A full leader transfers its leadership, and stops its program for that. A program that could not
+/// save its progress then would lose it, or retry until it is killed. So the leader's own clients
+/// may write during the stop, for as long as the leader admits their requests.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum LastWrites {
     /// No program is being stopped.
@@ -66,8 +68,9 @@ impl Announcements {
         }
     }
 
-    /// The size of the entries that a leader may leave uncommitted. A follower that is not full has space for the reserve. If the leader
-    /// accepted more, a deletion behind those entries might never be committed.
+    /// The size of the entries that a leader may leave uncommitted. A follower that is not full has
+    /// space for the reserve. If the leader accepted more, a deletion behind those entries might
+    /// never be committed.
     pub(crate) fn uncommitted_limit(&self, cx: &Context) -> usize {
         let limits = &cx.settings.limits;
         if cx.peers().is_any_tight() {
@@ -77,7 +80,8 @@ impl Announcements {
         }
     }
 
-    /// Returns whether the leader has been full for so long that any follower with free space should take over.
+    /// Returns whether the leader has been full for so long that any follower with free space
+    /// should take over.
     pub(super) fn leader_is_full(&mut self, cx: &mut Context) -> bool {
         cx.notify(Notice::Caller(News::Full));
         let series = self
@@ -88,8 +92,9 @@ impl Announcements {
         cx.since(first) >= times::TAKEOVER_TIMEOUTS * cx.election_timeout()
     }
 
-    /// Makes clients refuse new writes while this member or a majority is full. A command that is refused before it is sent has a clear
-    /// outcome, and does not hold up the deletions behind it in its session.
+    /// Makes clients refuse new writes while this member or a majority is full. A command that is
+    /// refused before it is sent has a clear outcome, and does not hold up the deletions behind it
+    /// in its session.
     pub(super) fn update(&mut self, cx: &mut Context, links: &mut Links, is_full: bool) {
         let is_full_follower = |peer: &Peer<'_>| peer.id != cx.id && peer.is_full();
         let can_store = |peer: &Peer<'_>| !is_full_follower(peer) && peer.is_in_touch();
@@ -114,7 +119,8 @@ impl Announcements {
         }
     }
 
-    /// Call this before the driver learns that it must stop the leader's program. `has_headroom` says whether a small write would fit.
+    /// Call this before the driver learns that it must stop the leader's program. `has_headroom`
+    /// says whether a small write would fit.
     pub(super) fn follow_program(
         &mut self,
         cx: &mut Context,
@@ -144,8 +150,8 @@ impl Announcements {
         self.earlier_commit = cx.state().commit();
     }
 
-    /// Whether a majority of the voters other than `id` has shown that it can store the committed entries. A follower that lags may
-    /// turn out to be full, and a removal cannot be undone.
+    /// Whether a majority of the voters other than `id` has shown that it can store the committed
+    /// entries. A follower that lags may turn out to be full, and a removal cannot be undone.
     pub(crate) fn is_stored_without(&self, cx: &Context, id: NodeId) -> bool {
         let others = || {
             cx.state()

@@ -1,8 +1,9 @@
-//! The disk-space policy: pure functions from measured sizes to decisions. The [parent module](super) has it as a table.
+//! The disk-space policy: pure functions from measured sizes to decisions. The [parent
+//! module](super) has it as a table.
 //!
-//! A deletion can commit only after the entries before it. So while a follower has little space to spare, the leader leaves at most the
-//! size of the reserve uncommitted. A new leader does not know yet which followers are full, so it accepts even less until its first
-//! commit.
+//! A deletion can commit only after the entries before it. So while a follower has little space to
+//! spare, the leader leaves at most the size of the reserve uncommitted. A new leader does not know
+//! yet which followers are full, so it accepts even less until its first commit.
 
 use crate::member::reserve::{Reserve, Role};
 
@@ -25,7 +26,8 @@ pub(crate) enum Decision {
     Accept,
     /// Compaction is going to free space.
     Wait,
-    /// It fits only into the reserve. That is for deletions, and for entries that the cluster cannot commit without this member.
+    /// It fits only into the reserve. That is for deletions, and for entries that the cluster
+    /// cannot commit without this member.
     AcceptIfEssential,
     Reject,
 }
@@ -33,7 +35,8 @@ pub(crate) enum Decision {
 /// What a member can do to get more space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Cleanup {
-    /// Files are being written or deleted, or are kept only for followers. The capacity may be larger than it seems.
+    /// Files are being written or deleted, or are kept only for followers. The capacity may be
+    /// larger than it seems.
     #[default]
     Pending,
     /// Only a new snapshot can free more.
@@ -60,22 +63,26 @@ pub(crate) struct Usage {
     /// The size of the entries that were last turned away and will be sent again, or zero.
     pub(crate) waiting: u64,
     pub(crate) cleanup: Cleanup,
-    /// Whether something that the member must store has just failed to fit: entries, a request or the leader's snapshot.
+    /// Whether something that the member must store has just failed to fit: entries, a request or
+    /// the leader's snapshot.
     pub(crate) has_overflowed: bool,
 }
 
 impl Usage {
-    /// The space that would be left during the next snapshot, after `incoming` more bytes of entries.
+    /// The space that would be left during the next snapshot, after `incoming` more bytes of
+    /// entries.
     ///
-    /// This assumes the worst case, in which every entry makes the state larger. An entry then counts three times: in the log, in the
-    /// next snapshot, and in the one after it, which is written before its predecessor is deleted.
+    /// This assumes the worst case, in which every entry makes the state larger. An entry then
+    /// counts three times: in the log, in the next snapshot, and in the one after it, which is
+    /// written before its predecessor is deleted.
     pub(crate) fn headroom(&self, incoming: u64) -> u64 {
         let needed = self.log + 2 * (self.snapshot + self.growth) + 3 * (self.unsynced + incoming);
         let headroom = self.capacity.saturating_sub(needed);
         headroom.min(self.free.saturating_sub(incoming))
     }
 
-    /// A state that does not fit twice makes the disk full only after the cleanup, and from then on until it fits.
+    /// A state that does not fit twice makes the disk full only after the cleanup, and from then on
+    /// until it fits.
     pub(crate) fn level(&self, previous: Level) -> Level {
         let reserve = self.reserve;
         let headroom = self.headroom(self.waiting);
@@ -101,7 +108,8 @@ impl Usage {
             Cleanup::Done => self.growth + self.unsynced > 0,
             Cleanup::Failed => false,
         };
-        // A follower cannot tell deletions from other entries. So large entries must leave space for a deletion after them.
+        // A follower cannot tell deletions from other entries. So large entries must leave space
+        // for a deletion after them.
         let may_be_write = role == Role::Follower && bytes > reserve.votes();
         let must_stay_free = if may_be_write {
             2 * reserve.deletions(Role::Leader)
@@ -128,14 +136,15 @@ impl Usage {
         }
     }
 
-    /// Accounts for a database that can grow by only `free` bytes, which the free space may not show. It may share a quota with the log
-    /// and the exports, so this counts like a disk with that much free space.
+    /// Accounts for a database that can grow by only `free` bytes, which the free space may not
+    /// show. It may share a quota with the log and the exports, so this counts like a disk with
+    /// that much free space.
     pub(crate) fn limit_by_database(&mut self, free: u64) {
         self.capacity = self.capacity.min(free.saturating_add(self.files()));
     }
 
-    /// What must stay free after a file that the member can do without, so that the next snapshot and
-    /// the reserve still fit.
+    /// What must stay free after a file that the member can do without, so that the next snapshot
+    /// and the reserve still fit.
     pub(crate) fn floor_for_optional_file(&self) -> u64 {
         self.free - self.headroom(0) + self.reserve.whole()
     }
@@ -147,20 +156,23 @@ impl Usage {
 
     /// How much free space to verify now, if the files are known to be able to grow to `verified`.
     ///
-    /// The reported free space does not show a quota. One that is found only when the log reaches it leaves no space for a snapshot. So
-    /// the member tries that space in advance, with a margin that makes further probes rare.
+    /// The reported free space does not show a quota. One that is found only when the log reaches
+    /// it leaves no space for a snapshot. So the member tries that space in advance, with a margin
+    /// that makes further probes rare.
     pub(crate) fn probe(&self, verified: u64) -> Option<u64> {
         let next_snapshot = self.snapshot + self.growth + self.unsynced;
         let is_due = self.files() + next_snapshot + self.reserve.compact() > verified;
         is_due.then_some(next_snapshot + next_snapshot / 4 + self.reserve.whole())
     }
 
-    /// Whether the state is far enough from filling the disk that this member could lead for a while.
+    /// Whether the state is far enough from filling the disk that this member could lead for a
+    /// while.
     pub(crate) fn has_plenty(&self) -> bool {
         self.spare() >= self.reserve.whole() + self.reserve.compact()
     }
 
-    /// Whether this many uncommitted entries, which no snapshot can replace, could leave no space for a deletion behind them.
+    /// Whether this many uncommitted entries, which no snapshot can replace, could leave no space
+    /// for a deletion behind them.
     pub(crate) fn is_tight(&self, uncommitted: u64) -> bool {
         self.spare() < uncommitted.saturating_add(self.reserve.whole())
     }

@@ -1,15 +1,17 @@
 //! What a leader concludes from a request that does not fit on its disk.
 //!
-//! A leader that rejects a request counts as full, so that a member with more space takes over. But a large request may fit on no disk,
-//! and each retry would then move the leadership again, and make all other clients refuse their writes. So a leader tries that only once
-//! in a long while. After that, it has the request's caller end the command.
+//! A leader that rejects a request counts as full, so that a member with more space takes over. But
+//! a large request may fit on no disk, and each retry would then move the leadership again, and
+//! make all other clients refuse their writes. So a leader tries that only once in a long while.
+//! After that, it has the request's caller end the command.
 
 use std::time::Duration;
 
 use crate::member::context::Context;
 use crate::member::times;
 
-/// A disk that is not full has space for a request of this fraction of the reserve, once it has compacted.
+/// A disk that is not full has space for a request of this fraction of the reserve, once it has
+/// compacted.
 const SMALL_REQUEST_DIVISOR: u64 = 8;
 
 #[derive(Default)]

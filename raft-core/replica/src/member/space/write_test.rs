@@ -1,4 +1,5 @@
-//! Decides when to try how much can really be written. [`crate::files::quota`] does that, and corrects the free space.
+//! Decides when to try how much can really be written. [`crate::files::quota`] does that, and
+//! corrects the free space.
 
 use std::time::Duration;
 
@@ -13,14 +14,17 @@ pub(crate) enum SnapshotSpace {
     Unused,
     /// A snapshot is being stored, and a probe would take its space.
     InUse,
-    /// An export has not fitted. The policy reserves nothing for it, so its level does not show this shortage.
+    /// An export has not fitted. The policy reserves nothing for it, so its level does not show
+    /// this shortage.
     Missing,
-    /// The member warns that an export would not fit. Only a probe can show that the quota has been raised since.
+    /// The member warns that an export would not fit. Only a probe can show that the quota has been
+    /// raised since.
     Doubtful,
 }
 
 pub(crate) enum Probe {
-    /// No write has failed while space was reported. The log and the snapshots can grow to at least this size.
+    /// No write has failed while space was reported. The log and the snapshots can grow to at least
+    /// this size.
     NoQuota { verified: u64 },
     /// The quota may have been raised by this time.
     Quota { outdated_at: Duration },
@@ -38,7 +42,8 @@ impl Probe {
         matches!(self, Probe::Quota { outdated_at } if *outdated_at <= cx.now)
     }
 
-    /// The size of the probe that is due. A known quota matters only while the log or an export is short of space.
+    /// The size of the probe that is due. A known quota matters only while the log or an export is
+    /// short of space.
     pub(crate) fn due(
         &self,
         cx: &Context,
@@ -64,7 +69,8 @@ impl Probe {
         }
     }
 
-    /// Follows the result of each job of the log. `probed` is its duration, if it has included a probe.
+    /// Follows the result of each job of the log. `probed` is its duration, if it has included a
+    /// probe.
     pub(crate) fn job_finished(&mut self, cx: &Context, has_quota: bool, probed: Option<Duration>) {
         let pause = (times::COST_FACTOR * probed.unwrap_or_default())
             .clamp(times::DISK_RETRY, times::MAX_DISK_RETRY);

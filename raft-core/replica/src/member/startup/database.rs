@@ -1,5 +1,5 @@
-//! Checks a [`Database`](crate::Database) against the data directory. The directory has no copy of its data, and the two can be lost,
-//! restored or mixed up separately.
+//! Checks a [`Database`](crate::Database) against the data directory. The directory has no copy of
+//! its data, and the two can be lost, restored or mixed up separately.
 //!
 //! | the database | the member |
 //! |---|---|
@@ -31,7 +31,8 @@ use crate::{DamagedExport, Storage};
 /// The disk id in the progress of a node that does not know yet whether it will bootstrap.
 const NO_DISK: u64 = 0;
 
-/// Returns the newest snapshot. The member imports it later if necessary, so that it responds to its peers meanwhile.
+/// Returns the newest snapshot. The member imports it later if necessary, so that it responds to
+/// its peers meanwhile.
 pub(super) fn read<S: Storage>(
     dir: &Arc<dyn Dir>,
     machine: &mut Machine<S>,
@@ -69,7 +70,8 @@ pub(super) fn read<S: Storage>(
     if is_current && own != covered && entries.position(own.index) != Some(own) {
         return Err(StoreError::OldLog(dir.path(segments::FOLDER), entries.last(), own).into());
     }
-    // An import may be only in the page cache. After a power cut, the database that it has replaced would be refused as foreign.
+    // An import may be only in the page cache. After a power cut, the database that it has replaced
+    // would be refused as foreign.
     if is_current
         && let Err(error) = machine.replica.sync()
         && !is_full(&error)
@@ -92,8 +94,9 @@ pub(super) fn read<S: Storage>(
     Ok(snapshot)
 }
 
-/// Gives the database its progress at index 0, before there is a log. From then on, a database without progress is known to be lost. A node
-/// that may still have to join leaves that to the [reset](crate::member::identity), unless it restores a backup.
+/// Gives the database its progress at index 0, before there is a log. From then on, a database
+/// without progress is known to be lost. A node that may still have to join leaves that to the
+/// [reset](crate::member::identity), unless it restores a backup.
 fn bootstrap<S: Storage>(
     machine: &mut Machine<S>,
     mode: StartMode,

@@ -1,4 +1,5 @@
-//! The files of a member during its start. They are only read until [`Opening::accept`] creates or repairs them.
+//! The files of a member during its start. They are only read until [`Opening::accept`] creates or
+//! repairs them.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,7 +26,8 @@ use crate::member::jobs::machine::StopSignal;
 use crate::member::jobs::read_log::ReadLog;
 use crate::member::settings::{Settings, Start};
 
-/// Files that were read but not changed. So if the member or its driver refuses the start, the release that wrote them can still use them.
+/// Files that were read but not changed. So if the member or its driver refuses the start, the
+/// release that wrote them can still use them.
 #[must_use = "accept the files before the member runs"]
 pub struct Opening {
     pub(super) settings: Settings,
@@ -38,7 +40,8 @@ pub struct Opening {
     pub(crate) initial_state: Option<StoreImage>,
     /// The disk record, if it has yet to be stored.
     pub(crate) new_record: Option<DiskRecord>,
-    /// Whether the state is that of the file `last-state`. Any other such file is removed, before the log can reach its position.
+    /// Whether the state is that of the file `last-state`. Any other such file is removed, before
+    /// the log can reach its position.
     pub(super) keeps_last_state: bool,
     pub(super) stop_signal: StopSignal,
 }
@@ -59,10 +62,12 @@ pub(crate) fn voters(settings: &Settings) -> Result<Membership, OpenError> {
     Ok(Membership::new(&voters)?)
 }
 
-/// The snapshots from which a member can start, the newest first. `applied` is the last entry that a state machine on disk has.
+/// The snapshots from which a member can start, the newest first. `applied` is the last entry that
+/// a state machine on disk has.
 ///
-/// A snapshot is stored before the core sees it. If a faulty peer has sent one that contradicts a committed entry, the core ignores it, but
-/// the file stays. A start must ignore it too, because installing it would replace committed entries.
+/// A snapshot is stored before the core sees it. If a faulty peer has sent one that contradicts a
+/// committed entry, the core ignores it, but the file stays. A start must ignore it too, because
+/// installing it would replace committed entries.
 pub(super) fn usable_snapshots(
     dir: &Arc<dyn Dir>,
     entries: &Outline<Bytes>,
@@ -224,7 +229,8 @@ impl Opening {
         Ok(record)
     }
 
-    /// Checks that neither the state file nor the log, which ends with this entry, is an older copy than the other.
+    /// Checks that neither the state file nor the log, which ends with this entry, is an older copy
+    /// than the other.
     pub(crate) fn check_end(&self, last: LogPosition) -> Result<(), StoreError> {
         if last.term > self.state.state().current_term {
             return Err(outdated(&self.state));
@@ -240,15 +246,15 @@ impl Opening {
         }
     }
 
-    /// Creates or migrates the files, removes the remains of a crash, and brings all to stable storage. Call it when nothing else
-    /// can refuse the start.
+    /// Creates or migrates the files, removes the remains of a crash, and brings all to stable
+    /// storage. Call it when nothing else can refuse the start.
     ///
     /// # Errors
     ///
     /// The disk fails, or the initial state cannot be stored.
     pub fn accept(mut self) -> Result<Disk, OpenError> {
-        // After a crash, the same start must work again: a first start needs its state before its log, and a migration needs the
-        // old state until there is a log.
+        // After a crash, the same start must work again: a first start needs its state before its
+        // log, and a migration needs the old state until there is a log.
         let is_first = matches!(self.mode, StartMode::Empty | StartMode::Join);
         if !self.keeps_last_state {
             last_state::remove(&*self.dir);
@@ -322,7 +328,8 @@ impl Opening {
     }
 }
 
-/// The voters of a cluster that has run without a log. They become the initial members of its log. `None` if the node has had a log.
+/// The voters of a cluster that has run without a log. They become the initial members of its log.
+/// `None` if the node has had a log.
 fn former_voters(settings: &Settings, state: &StateFile) -> Result<Option<Membership>, OpenError> {
     match state.voters.as_deref() {
         Some([]) => Ok(None),

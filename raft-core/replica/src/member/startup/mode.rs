@@ -16,7 +16,8 @@ use crate::member::settings::{Settings, Start};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StartMode {
     Join,
-    /// The directory is empty, and the handshakes of the peers decide whether the member bootstraps or joins.
+    /// The directory is empty, and the handshakes of the peers decide whether the member bootstraps
+    /// or joins.
     Empty,
     Restart,
     /// The files stay untouched until a cluster has admitted the member as a new disk.
@@ -78,7 +79,8 @@ pub(crate) fn read_state_file(
                 Start::Restart | Start::ReplaceVoters => !empty.bootstrap.0.is_empty(),
                 Start::Join => false,
             };
-            // An empty disk has a log only if it was outranked after a bootstrap. That log has no entries.
+            // An empty disk has a log only if it was outranked after a bootstrap. That log has no
+            // entries.
             if !knows_initial_members || has_log && empty.rank.attempt == 0 {
                 return Err(StoreError::NoLog(folder).into());
             }
@@ -111,7 +113,8 @@ fn empty_disk(state: &StateFile) -> Option<&DiskIdentity> {
     disk.filter(|disk| disk.status == DiskStatus::Empty)
 }
 
-/// The error for a state file that the other files have outgrown. It may lack a vote, so the node must not use it.
+/// The error for a state file that the other files have outgrown. It may lack a vote, so the node
+/// must not use it.
 pub(super) fn outdated(state: &StateFile) -> StoreError {
     StoreError::Damaged(state.path(), "it is an older copy than the log")
 }
@@ -154,8 +157,9 @@ fn check_may_heal(dir: &dyn Dir, disk: &DiskIdentity) -> Result<(), StoreError> 
     }
 }
 
-/// The state file for a member whose files are unusable. It keeps the cluster id if that is readable and may protect entries, so that the
-/// member joins no other cluster. `has_applied` tells whether the state machine holds the effect of any entry.
+/// The state file for a member whose files are unusable. It keeps the cluster id if that is
+/// readable and may protect entries, so that the member joins no other cluster. `has_applied` tells
+/// whether the state machine holds the effect of any entry.
 pub(crate) fn lost_state(
     settings: &Settings,
     dir: &Arc<dyn Dir>,
@@ -163,7 +167,8 @@ pub(crate) fn lost_state(
     random: u64,
 ) -> Result<StateFile, OpenError> {
     let stored = StateFile::with_any_voters(Arc::clone(dir), identity(settings)?).ok();
-    // The term alone proves nothing, because the state file may have been restored from an earlier copy.
+    // The term alone proves nothing, because the state file may have been restored from an earlier
+    // copy.
     let has_entries = has_applied || may_have_committed(&**dir);
     let stored = stored.filter(|stored| has_entries || !has_only_bootstrapped(settings, stored));
     let mut state = StateFile::new(Arc::clone(dir), identity(settings)?);
@@ -186,8 +191,8 @@ pub(super) fn may_have_committed(dir: &dyn Dir) -> bool {
     !(has_no_snapshot && has_no_commit)
 }
 
-/// Whether a disk has finished a bootstrap, but has never had a term. The other nodes may have repeated that bootstrap with another disk,
-/// and then no cluster has its cluster id.
+/// Whether a disk has finished a bootstrap, but has never had a term. The other nodes may have
+/// repeated that bootstrap with another disk, and then no cluster has its cluster id.
 fn has_only_bootstrapped(settings: &Settings, state: &StateFile) -> bool {
     state.state().current_term == Term(0)
         && state.disk_identity().is_some_and(|identity| {

@@ -1,5 +1,5 @@
-//! Finds out where the state machine's files come from, and refuses a start that would [overwrite](crate::member::identity::overwrite)
-//! files of another origin.
+//! Finds out where the state machine's files come from, and refuses a start that would
+//! [overwrite](crate::member::identity::overwrite) files of another origin.
 
 use std::io;
 
@@ -35,7 +35,8 @@ impl SavedState {
         })
     }
 
-    /// The origin with which a member starts. A node that may still bootstrap keeps its state, whatever that is.
+    /// The origin with which a member starts. A node that may still bootstrap keeps its state,
+    /// whatever that is.
     pub(super) fn check(
         self,
         dir: &dyn Dir,
@@ -48,7 +49,8 @@ impl SavedState {
         let is_allowed = match files.mode {
             StartMode::Empty => true,
             StartMode::Lost => {
-                // The file `disk` ties the state to this directory, even if the other files are damaged.
+                // The file `disk` ties the state to this directory, even if the other files are
+                // damaged.
                 let saved_here = DiskRecord::read(dir)
                     .ok()
                     .flatten()

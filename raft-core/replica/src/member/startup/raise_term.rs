@@ -1,12 +1,14 @@
-//! Keeps terms and fencing tokens increasing after all members were restored from copies of one moment, such as VM snapshots.
+//! Keeps terms and fencing tokens increasing after all members were restored from copies of one
+//! moment, such as VM snapshots.
 //!
-//! No member of such a cluster knows that it went back, so it would use the terms and the log indexes of the lost time again. The operator
-//! knows, and raises the term of each stopped member. To Raft, that is the same as a message from a later term, so it is safe on any member
-//! at any time. Every election needs one vote from any given majority, so once a majority is raised, no leader has an earlier term. The
-//! store's fencing tokens follow the term.
+//! No member of such a cluster knows that it went back, so it would use the terms and the log
+//! indexes of the lost time again. The operator knows, and raises the term of each stopped member.
+//! To Raft, that is the same as a message from a later term, so it is safe on any member at any
+//! time. Every election needs one vote from any given majority, so once a majority is raised, no
+//! leader has an earlier term. The store's fencing tokens follow the term.
 //!
-//! Only the state file changes, and it is replaced atomically. The counter in the file `disk` stays as it is: a higher one could hide a copy
-//! that is older than the others.
+//! Only the state file changes, and it is replaced atomically. The counter in the file `disk` stays
+//! as it is: a higher one could hide a copy that is older than the others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,14 +21,17 @@ use crate::files::{Dir, Identity, StateFile};
 use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
 
-/// [Raises the term](crate::term_after_loss) of a stopped member by `unix`, the time since 1970, and returns the new term. Unlike
-/// [`recover`](crate::member::recover), it keeps the membership, the cluster id and the log.
+/// [Raises the term](crate::term_after_loss) of a stopped member by `unix`, the time since 1970,
+/// and returns the new term. Unlike [`recover`](crate::member::recover), it keeps the membership,
+/// the cluster id and the log.
 ///
-/// Call it on every member after all were restored from copies of one moment, and before any of them starts. It may be repeated.
+/// Call it on every member after all were restored from copies of one moment, and before any of
+/// them starts. It may be repeated.
 ///
 /// # Errors
 ///
-/// The state file cannot be used, the member has never had a term, or the cluster has refused the directory.
+/// The state file cannot be used, the member has never had a term, or the cluster has refused the
+/// directory.
 pub fn raise_term(dir: Arc<dyn Dir>, unix: Duration) -> Result<Term, OpenError> {
     let settings = settings_of(&dir)?;
     let read = |voters| {

@@ -1,9 +1,11 @@
 //! Restarts a cluster that has lost its majority for good, from one surviving member.
 //!
-//! Recovery appends the changes that make the survivor the only voter, without the consent of a majority. So it also draws a new cluster id
-//! and raises the term: former members may still be running, and must never be mixed with the new cluster.
+//! Recovery appends the changes that make the survivor the only voter, without the consent of a
+//! majority. So it also draws a new cluster id and raises the term: former members may still be
+//! running, and must never be mixed with the new cluster.
 //!
-//! The new cluster id stops the former members, so it is stored last. Until then the directory refuses to start, and can be recovered again.
+//! The new cluster id stops the former members, so it is stored last. Until then the directory
+//! refuses to start, and can be recovered again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,30 +38,36 @@ pub struct Survivor {
     pub cluster: String,
     /// The member.
     pub id: NodeId,
-    /// The last entry of its log. Later entries on other members are lost. Of several survivors, choose the one with the highest position.
+    /// The last entry of its log. Later entries on other members are lost. Of several survivors,
+    /// choose the one with the highest position.
     pub last: LogPosition,
     /// The other members. They will be removed.
     pub others: Vec<NodeId>,
-    /// Whether a comparison has found that its state [differs](crate::member::LogStatus::differing) from that of other members. A recovery
-    /// gives this state to all nodes that join, and later comparisons then find them equal.
+    /// Whether a comparison has found that its state [differs](crate::member::LogStatus::differing)
+    /// from that of other members. A recovery gives this state to all nodes that join, and later
+    /// comparisons then find them equal.
     pub state_differs: bool,
-    /// Whether it belongs to a [rehearsal](rehearse_recovery), or was about to. [`recover`] removes that mark.
+    /// Whether it belongs to a [rehearsal](rehearse_recovery), or was about to. [`recover`] removes
+    /// that mark.
     pub rehearsal: bool,
-    /// Whether an earlier recovery was interrupted. [`last`](Self::last) may then be an entry of that recovery, and says nothing about which
-    /// survivor has the most data.
+    /// Whether an earlier recovery was interrupted. [`last`](Self::last) may then be an entry of
+    /// that recovery, and says nothing about which survivor has the most data.
     pub interrupted: bool,
 }
 
-/// Makes a stopped member the only voter of its cluster, and [raises its term](crate::term_after_loss) by `unix`, the time since 1970.
-/// Returns whether `confirm` agreed; if not, nothing has changed.
+/// Makes a stopped member the only voter of its cluster, and [raises its
+/// term](crate::term_after_loss) by `unix`, the time since 1970. Returns whether `confirm` agreed;
+/// if not, nothing has changed.
 ///
-/// The cluster gets a new cluster id. Former members stop when they learn of it, and empty nodes with [`Start::Auto`] rejoin under their
-/// node ids. To work on a copy beside a cluster that must keep running, use [`rehearse_recovery`].
+/// The cluster gets a new cluster id. Former members stop when they learn of it, and empty nodes
+/// with [`Start::Auto`] rejoin under their node ids. To work on a copy beside a cluster that must
+/// keep running, use [`rehearse_recovery`].
 ///
 /// # Errors
 ///
-/// The files cannot be used, or the member has never received the log. If the call fails or is interrupted after it has begun to write,
-/// the member refuses to start until another call has finished.
+/// The files cannot be used, or the member has never received the log. If the call fails or is
+/// interrupted after it has begun to write, the member refuses to start until another call has
+/// finished.
 pub fn recover(
     dir: Arc<dyn Dir>,
     rng: Box<dyn Rng + Send>,
@@ -69,8 +77,8 @@ pub fn recover(
     recover_as(Intent::Disaster, dir, rng, unix, confirm)
 }
 
-/// As [`recover`], for a copy of a member's directory. The new cluster is a [rehearsal](crate::member::LogStatus::rehearsal), which stops
-/// no member of the original cluster.
+/// As [`recover`], for a copy of a member's directory. The new cluster is a
+/// [rehearsal](crate::member::LogStatus::rehearsal), which stops no member of the original cluster.
 ///
 /// # Errors
 ///
@@ -175,8 +183,8 @@ fn recover_as(
     Ok(true)
 }
 
-/// The identity under which the former members know this directory. One that has given up its disk has drawn a new disk id, for which
-/// they would not stop. Its log has the one that they record.
+/// The identity under which the former members know this directory. One that has given up its disk
+/// has drawn a new disk id, for which they would not stop. Its log has the one that they record.
 fn last_identity(
     state: &StateFile,
     id: NodeId,

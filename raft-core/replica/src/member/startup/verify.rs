@@ -1,7 +1,9 @@
-//! Checks the data directory of a stopped member, so that an operator learns of damage before a start depends on the files.
+//! Checks the data directory of a stopped member, so that an operator learns of damage before a
+//! start depends on the files.
 //!
-//! A second implementation of the checks would drift apart from the first. So this module runs the reading phase of a real start, and
-//! never [accepts](Opening::accept) the files. It then checks the files that a start does not read.
+//! A second implementation of the checks would drift apart from the first. So this module runs the
+//! reading phase of a real start, and never [accepts](Opening::accept) the files. It then checks
+//! the files that a start does not read.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -46,21 +48,24 @@ pub struct Verified {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Finding {
-    /// A crash tore the last write, which begins at this byte of this file. It was never acknowledged, and a start removes it.
+    /// A crash tore the last write, which begins at this byte of this file. It was never
+    /// acknowledged, and a start removes it.
     TornWrite(PathBuf, u64),
     /// Data that a start does not need is damaged, as the text describes.
     Damage(String),
-    /// The given state machine cannot load the state, for this reason. So only the checksums of the state were verified, and a start needs
-    /// the application that wrote it.
+    /// The given state machine cannot load the state, for this reason. So only the checksums of the
+    /// state were verified, and a start needs the application that wrote it.
     OtherStateMachine(String),
-    /// This file, by which the other members recognize an old copy, is missing. A recovery removes a damaged one, and 0.1.1 does not write it.
+    /// This file, by which the other members recognize an old copy, is missing. A recovery removes
+    /// a damaged one, and 0.1.1 does not write it.
     NoDiskRecord(PathBuf),
-    /// A comparison has found that the state [differs](crate::member::LogStatus::differing) from that of other members. Checksums cannot
-    /// show that.
+    /// A comparison has found that the state [differs](crate::member::LogStatus::differing) from
+    /// that of other members. Checksums cannot show that.
     StateDiffers,
     /// The directory belongs to a [rehearsal](crate::member::rehearse_recovery).
     Rehearsal,
-    /// The member has deleted its state to make space for the leader's snapshot, which has not arrived. A recovery refuses the directory.
+    /// The member has deleted its state to make space for the leader's snapshot, which has not
+    /// arrived. A recovery refuses the directory.
     StateDiscarded,
 }
 
@@ -99,8 +104,8 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Checks that a member which replicates `state` can start from `dir`, without writing to it. Pass a new state in memory, because a
-/// start may write to a state machine on disk.
+/// Checks that a member which replicates `state` can start from `dir`, without writing to it. Pass
+/// a new state in memory, because a start may write to a state machine on disk.
 ///
 /// Only the other members can tell that a directory is an old copy as a whole.
 ///
@@ -190,7 +195,8 @@ fn read_as_start<S: Storage>(
     Ok((parts.files, parts.member.state().last_log()))
 }
 
-/// The reason, if the error only says that the files are intact but meant for another state machine.
+/// The reason, if the error only says that the files are intact but meant for another state
+/// machine.
 fn of_state_machine(error: OpenError) -> Result<String, OpenError> {
     match error {
         OpenError::State(reason) => Ok(reason.to_string()),
@@ -223,7 +229,8 @@ fn read_without_state(
     Ok((files, last))
 }
 
-/// Whether the newest snapshot is a placeholder. [`unread_damage`] reports a header that cannot be read.
+/// Whether the newest snapshot is a placeholder. [`unread_damage`] reports a header that cannot be
+/// read.
 fn has_discarded_state(dir: &Arc<dyn Dir>) -> Result<bool, StoreError> {
     let snapshots = Snapshots(Arc::clone(dir));
     let newest = snapshots.reaching(LogPosition::default())?.first().copied();

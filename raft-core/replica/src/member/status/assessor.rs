@@ -1,4 +1,5 @@
-//! Sums up on which voters a leader can [count](crate::member::peers::reliability), and keeps that [`Assessment`] on its followers.
+//! Sums up on which voters a leader can [count](crate::member::peers::reliability), and keeps that
+//! [`Assessment`] on its followers.
 
 use std::time::Duration;
 
@@ -114,8 +115,9 @@ impl Assessor {
         let (spare, impairments) = match (impairments, heartbeat) {
             (Some(impairments), _) => (Some(summarize(cx, &impairments).spare), impairments),
             (None, _) if cx.known_leader().is_none() => return,
-            // While a write of the vote or of a snapshot hangs, this member reads no heartbeats, and does not notice that they are missing.
-            // It may know its leader only from the entries that have come before.
+            // While a write of the vote or of a snapshot hangs, this member reads no heartbeats,
+            // and does not notice that they are missing. It may know its leader only from the
+            // entries that have come before.
             (None, None) => (None, vec![(cx.id, Some(Impairment::Unresponsive))]),
             (None, Some(None)) => return,
             (None, Some(Some(assessment))) => {

@@ -48,7 +48,8 @@ impl Counters {
                 leader,
                 reason,
             } => {
-                // A partitioned node campaigns without end, so only its first attempt is logged at the info level.
+                // A partitioned node campaigns without end, so only its first attempt is logged at
+                // the info level.
                 let is_repeated =
                     self.count_transition(role, reason) && reason == TransitionReason::NoMajority;
                 let role = role.log_name();

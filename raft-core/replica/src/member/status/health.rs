@@ -1,4 +1,5 @@
-//! Diagnoses whether commands can be committed, and why not. The result is only for the status and the log.
+//! Diagnoses whether commands can be committed, and why not. The result is only for the status and
+//! the log.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ use crate::member::wire::cause::Cause;
 use crate::member::wire::frames::ControlMessage;
 use crate::member::wire::packet::Channel;
 
-/// Durations grow with each tick, not with the clock, so that a process that was suspended raises no alarm.
+/// Durations grow with each tick, not with the clock, so that a process that was suspended raises
+/// no alarm.
 #[derive(Default)]
 pub(crate) struct Health {
     pub(crate) lag: Lag,
@@ -29,8 +31,8 @@ pub(crate) struct Health {
     reach: Reach,
     /// The leader's diagnosis, and when it arrived.
     reported: Option<(Cause, Duration)>,
-    /// The commit index at the latest tick, and for how long it has failed to rise. An election does not reset this time, because a leader
-    /// that commits nothing soon steps down.
+    /// The commit index at the latest tick, and for how long it has failed to rise. An election
+    /// does not reset this time, because a leader that commits nothing soon steps down.
     commit: LogIndex,
     stalled: Duration,
     leaderless: Duration,
@@ -47,7 +49,8 @@ fn peer_cannot_export(cx: &Context, id: NodeId) -> bool {
     process.is_some_and(|process| process.cannot_export)
 }
 
-/// Whether so many voters have empty or refused disks that no leader can be elected, whichever nodes are started.
+/// Whether so many voters have empty or refused disks that no leader can be elected, whichever
+/// nodes are started.
 fn has_lost_majority(cx: &Context) -> bool {
     let has_lost_disk = |id: &NodeId| {
         let disk = cx
@@ -68,7 +71,8 @@ impl Health {
         self.reach.check()
     }
 
-    /// Bytes have arrived on a peer's stream. If that is the leader's, it would report any problem itself.
+    /// Bytes have arrived on a peer's stream. If that is the leader's, it would report any problem
+    /// itself.
     pub(crate) fn stream_received(&mut self, cx: &Context, from: NodeId) {
         if cx.state().leader() == Some(from) {
             self.stalled = Duration::ZERO;
@@ -81,7 +85,8 @@ impl Health {
         }
     }
 
-    /// Called once per election timeout. `reads_streams` is false while this member applies backpressure.
+    /// Called once per election timeout. `reads_streams` is false while this member applies
+    /// backpressure.
     pub(crate) fn tick(&mut self, cx: &mut Context, links: &mut Links, reads_streams: bool) {
         let state = cx.state();
         let tick = cx.election_timeout();
@@ -102,7 +107,8 @@ impl Health {
         self.log(cx, diagnosis);
         self.reach.tick(cx);
         for peer in peers {
-            // The transport notices an obstacle, and its end, only where it is asked for a connection.
+            // The transport notices an obstacle, and its end, only where it is asked for a
+            // connection.
             let is_needed = cx.peer(peer).is_in_touch()
                 || leader == Some(peer)
                 || cx.peer(peer).record().log.blocked.is_some();
@@ -120,7 +126,8 @@ impl Health {
         }
     }
 
-    /// Sends the leader's diagnosis again, because the entries behind it have broken the link before it arrived.
+    /// Sends the leader's diagnosis again, because the entries behind it have broken the link
+    /// before it arrived.
     pub(crate) fn repeat_report(&self, cx: &mut Context, links: &mut Links, follower: NodeId) {
         if let Some(cause) = self.logged.filter(|_| cx.leads()) {
             links.send_control(cx, follower, ControlMessage::CannotCommit(cause));
@@ -147,7 +154,8 @@ impl Health {
         self.logged = diagnosis;
     }
 
-    /// For a leader that has applied the entry `applied`: each voter, and why it does not count on it.
+    /// For a leader that has applied the entry `applied`: each voter, and why it does not count on
+    /// it.
     fn impairments(&self, cx: &Context, applied: LogIndex) -> Impairments {
         let own = (!self.lag.is_caught_up(cx, applied)).then_some(Impairment::Behind);
         let impairment =

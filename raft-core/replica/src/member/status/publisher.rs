@@ -36,7 +36,8 @@ impl Publisher {
         &self.view
     }
 
-    /// Publishes any change. A new role or term is held back until it `is_stored` in the state file of an admitted disk.
+    /// Publishes any change. A new role or term is held back until it `is_stored` in the state file
+    /// of an admitted disk.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context,

@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Asks for a comparison, and returns the members that it leaves out. It must end soon after `meanwhile`.
+/// Asks for a comparison, and returns the members that it leaves out. It must end soon after
+/// `meanwhile`.
 #[track_caller]
 fn left_out(hosts: &mut Hosts, meanwhile: impl FnOnce(&mut Hosts)) -> Vec<u64> {
     let result = |hosts: &mut Hosts| {

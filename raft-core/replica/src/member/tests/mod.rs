@@ -1,4 +1,5 @@
-//! Members on a perfect network, whose jobs a test can hold back one lane at a time. Random faults are the simulator's part.
+//! Members on a perfect network, whose jobs a test can hold back one lane at a time. Random faults
+//! are the simulator's part.
 
 mod batches;
 mod batching;
@@ -57,8 +58,8 @@ fn open_in(memory: &Memory, settings: Settings, now: Duration) -> Result<Inline<
     Inline::open(settings, memory.dir(), Text::default(), Box::new(rng), now)
 }
 
-/// The new directory of a member without a log. Its first start with a log admits it at once, without
-/// a cluster id, as 0.1.0 did.
+/// The new directory of a member without a log. Its first start with a log admits it at once,
+/// without a cluster id, as 0.1.0 did.
 fn provisional(id: u64, voters: &[u64]) -> Memory {
     let memory = Memory::default();
     let rng = Box::new(split_mix::SplitMix64(id));

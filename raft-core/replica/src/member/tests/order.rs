@@ -171,7 +171,8 @@ fn packets_that_wait_take_limited_memory() {
     assert_eq!(member.member().memory(), Limits::default().backlog);
 }
 
-/// A node that exited would lose its state machine, and could not restart until there is free space.
+/// A node that exited would lose its state machine, and could not restart until there is free
+/// space.
 #[test]
 fn a_full_disk_delays_a_write_and_does_not_stop_the_member() {
     let mut hosts = Hosts::bootstrap(&[1]);

@@ -1,4 +1,5 @@
-//! A member stops before a write that would break a precondition, and no packet leads to such a write.
+//! A member stops before a write that would break a precondition, and no packet leads to such a
+//! write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -262,7 +263,8 @@ fn forge(hosts: &mut Hosts, forger: &Forger, to: u64, rng: &mut impl Rng) {
     }
 }
 
-/// A member may still stop for another reason: a peer that contradicts a committed entry is evidence of lost writes.
+/// A member may still stop for another reason: a peer that contradicts a committed entry is
+/// evidence of lost writes.
 #[test]
 fn no_packet_breaks_a_precondition_whichever_member_leads_and_whichever_job_is_late() {
     let mut votes = 0;
@@ -300,7 +302,8 @@ fn no_packet_breaks_a_precondition_whichever_member_leads_and_whichever_job_is_l
     assert!(votes > 0 && truncations > 0, "{votes} {truncations}");
 }
 
-/// The entries overtake the snapshot while it is verified, so its file stays although the core ignores it.
+/// The entries overtake the snapshot while it is verified, so its file stays although the core
+/// ignores it.
 #[test]
 fn a_snapshot_that_contradicts_a_committed_entry_is_also_ignored_after_a_restart() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);

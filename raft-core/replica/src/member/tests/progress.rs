@@ -1,4 +1,5 @@
-//! A cluster with a majority does not stay stuck, and a member that has lost its disk does not come back.
+//! A cluster with a majority does not stay stuck, and a member that has lost its disk does not come
+//! back.
 
 use raft_core::LogPosition;
 
@@ -38,7 +39,8 @@ fn a_removed_member_learns_it_from_any_member_that_has_forgotten_its_address() {
     hosts.until(|hosts| hosts.member(3).view().removed);
 }
 
-/// The leader's snapshot is older than the promotion. With it, the node would vote without the entries that it had acknowledged.
+/// The leader's snapshot is older than the promotion. With it, the node would vote without the
+/// entries that it had acknowledged.
 #[test]
 fn an_added_voter_that_was_wiped_cannot_join_under_its_id() {
     for changes_leader in [false, true] {
@@ -66,7 +68,8 @@ fn an_added_voter_that_was_wiped_cannot_join_under_its_id() {
     }
 }
 
-/// This rule protects against a wiped voter. The handshake stops one before it can ask for a snapshot, so the test asks in its place.
+/// This rule protects against a wiped voter. The handshake stops one before it can ask for a
+/// snapshot, so the test asks in its place.
 #[test]
 fn an_added_voter_is_offered_no_snapshot_from_before_its_promotion() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);

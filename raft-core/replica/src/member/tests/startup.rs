@@ -7,7 +7,8 @@ use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::tests::at;
 use crate::files::{Identity, StateFile};
 
-/// Node 1 of the cluster `raft`, which has voted for node 2 in term 1, as the first release wrote it.
+/// Node 1 of the cluster `raft`, which has voted for node 2 in term 1, as the first release wrote
+/// it.
 pub(super) const FIRST_RELEASE: &[u8] = b"raftstat\x01\0\0\0?\0\0\0\x04\0raft\x01\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0e\xcd\x1d\xd4\xa2\x10\x1c";
 
 fn upgraded(voters: &[u64], start: Start) -> Settings {
@@ -175,7 +176,8 @@ fn the_state_file_is_written_before_the_log_gets_an_earlier_end() {
         let from = NodeId(leader);
         let packet = Packet::Hello(handshake.encode());
         hosts.host(1).member.handle(Input::Packet { from, packet });
-        // Term, round, lease, entry before, term and number of entries, change, commit, compacted, sizes.
+        // Term, round, lease, entry before, term and number of entries, change, commit, compacted,
+        // sizes.
         let mut frame = vec![0, term, 1, 0, 0, 0, entry_term, count, 0, 0, 0, count];
         frame.resize(frame.len() + usize::from(count), 0);
         hosts.host(1).member.handle(Input::Packet {

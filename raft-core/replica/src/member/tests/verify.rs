@@ -30,7 +30,8 @@ fn findings(files: &Files, what: &str) -> Result<Vec<Finding>, String> {
     verified.map(|verified| verified.findings)
 }
 
-/// The files of node 1 before its first snapshot, and after a restart, a snapshot and a further entry.
+/// The files of node 1 before its first snapshot, and after a restart, a snapshot and a further
+/// entry.
 fn histories() -> [Files; 2] {
     let mut hosts = Hosts::bootstrap(&[1]);
     let early = hosts.host(1).memory.files();

@@ -52,8 +52,9 @@ impl Member {
 
     /// The part of an action that does not need a log.
     ///
-    /// Changes of leadership and of the commit index are published at once. The next action may tell a peer that the lease has ended
-    /// or that an entry is committed, and local readers must not act on an older view after that.
+    /// Changes of leadership and of the commit index are published at once. The next action may
+    /// tell a peer that the lease has ended or that an entry is committed, and local readers must
+    /// not act on an older view after that.
     fn carry_out_election_part(&mut self, action: Action) -> Result<(), Violation> {
         let cx = &mut self.cx;
         cx.trace(|| What::Action(action));

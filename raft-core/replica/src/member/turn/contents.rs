@@ -50,7 +50,8 @@ pub(crate) struct LogContents {
 }
 
 impl LogContents {
-    /// The same disk and state machine with an empty log. It has these initial members, or none if the node joins.
+    /// The same disk and state machine with an empty log. It has these initial members, or none if
+    /// the node joins.
     pub(crate) fn emptied(&self, initial_members: Option<Membership>) -> LogContents {
         LogContents {
             entries: Outline::new(initial_members),

@@ -1,7 +1,8 @@
 //! Delays an orderly stop until the commands of this member's own clients have their results.
 //!
-//! A command that was sent to the leader may commit whether or not this member stays. If the member stopped at once, its client could not
-//! tell, and could not safely retry. So the [`Caller`](crate::Caller) first rejects new commands, and reports when it has no others left.
+//! A command that was sent to the leader may commit whether or not this member stays. If the member
+//! stopped at once, its client could not tell, and could not safely retry. So the
+//! [`Caller`](crate::Caller) first rejects new commands, and reports when it has no others left.
 //! Without a majority that never happens, so the wait has a deadline.
 //! It ends sooner if the others have stopped too, and too few voters are left to commit anything.
 
@@ -15,7 +16,8 @@ use crate::member::io::{News, Notice};
 use crate::member::peers::Peer;
 use crate::member::times;
 
-/// The wait is extended by the time of this many syncs, which the successor's election and the commands need on slow disks.
+/// The wait is extended by the time of this many syncs, which the successor's election and the
+/// commands need on slow disks.
 const DRAIN_SYNCS: u32 = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,28 +1,32 @@
 //! [`Member`] itself: the loop that decides what to do next.
 //!
-//! A *turn* lasts from one [`Output::Wait`] to the next. In each step of a turn the member does the most urgent thing that its
-//! [`Phase`] allows. The phases enforce the order that safety needs, whichever threads run the jobs. For example, the member sends nothing
-//! while a vote is being written.
+//! A *turn* lasts from one [`Output::Wait`] to the next. In each step of a turn the member does the
+//! most urgent thing that its [`Phase`] allows. The phases enforce the order that safety needs,
+//! whichever threads run the jobs. For example, the member sends nothing while a vote is being
+//! written.
 //!
-//! `steps.rs` has the steps, `route.rs` delivers each input to the component that owns it, `actions.rs` carries out the actions of the
-//! core, and `inspect.rs` has the accessors and the invariants. `drain.rs` delays an orderly stop until the pending commands have finished.
-//! [`components`] owns the components that depend on the log, and builds them from the [`contents`] of the data directory. [`conditions`]
-//! collects the lasting problems of all of them.
+//! `steps.rs` has the steps, `route.rs` delivers each input to the component that owns it,
+//! `actions.rs` carries out the actions of the core, and `inspect.rs` has the accessors and the
+//! invariants. `drain.rs` delays an orderly stop until the pending commands have finished.
+//! [`components`] owns the components that depend on the log, and builds them from the [`contents`]
+//! of the data directory. [`conditions`] collects the lasting problems of all of them.
 //!
-//! Only this folder gives the core an input, because only it has the [`Stepper`]. The components return their decisions, and [`transfers`]
-//! carries out those that end a leadership.
+//! Only this folder gives the core an input, because only it has the [`Stepper`]. The components
+//! return their decisions, and [`transfers`] carries out those that end a leadership.
 //!
 //! Lanes run independently, so the member also enforces these orderings itself:
 //!
 //! - The state file, which holds the term and vote, is durable before the log is truncated.
-//! - A snapshot is durable before it is installed, and before the entries that it covers are deleted.
+//! - A snapshot is durable before it is installed, and before the entries that it covers are
+//!   deleted.
 //! - A new `View` is published before any packet that reveals a commit or gives up a lease.
 //! - A snapshot that finishes late never replaces a newer one.
-//! - Addresses follow the log: truncation reverts them, and a snapshot stores those that were valid at its index.
+//! - Addresses follow the log: truncation reverts them, and a snapshot stores those that were valid
+//!   at its index.
 //!
-//! Every wait for a peer ends when the leader changes or the connection breaks. Queues of packets, requests and entries are bounded, but
-//! local reads and admin requests are not. `plausibility.rs` rejects impossible numbers in packets, and `times.rs` explains the shared
-//! waits.
+//! Every wait for a peer ends when the leader changes or the connection breaks. Queues of packets,
+//! requests and entries are bounded, but local reads and admin requests are not. `plausibility.rs`
+//! rejects impossible numbers in packets, and `times.rs` explains the shared waits.
 
 mod actions;
 mod components;
@@ -103,14 +107,18 @@ struct WithLog {
 enum Phase {
     /// It has returned [`Output::Stop`], and does nothing more.
     Stopped,
-    /// The state file is being written. Nothing else happens, because any output could depend on the new term or vote.
+    /// The state file is being written. Nothing else happens, because any output could depend on
+    /// the new term or vote.
     Persisting,
-    /// The disk is empty or was given up, and no cluster has admitted it. The member only exchanges handshakes and serves its driver.
+    /// The disk is empty or was given up, and no cluster has admitted it. The member only exchanges
+    /// handshakes and serves its driver.
     NotAdmitted,
-    /// The log is being reset to follow a snapshot. The core's actions wait, because they may acknowledge that snapshot.
+    /// The log is being reset to follow a snapshot. The core's actions wait, because they may
+    /// acknowledge that snapshot.
     Installing,
-    /// A sync of the log [hangs](super::context::latency). The member falls silent, so that another one becomes the leader.
-    /// It is also silent while its campaign waits for the sync of entries that it committed as the leader.
+    /// A sync of the log [hangs](super::context::latency). The member falls silent, so that another
+    /// one becomes the leader. It is also silent while its campaign waits for the sync of entries
+    /// that it committed as the leader.
     Stalled,
     Running,
 }
@@ -193,7 +201,8 @@ impl Member {
                 components: Components::new(&mut cx, log, terms, replication_seed),
             })
         });
-        // A disk that is not admitted starts over in term 0, so its stored term would be published only to be taken back.
+        // A disk that is not admitted starts over in term 0, so its stored term would be published
+        // only to be taken back.
         let is_admitted = log.as_ref().is_none_or(|log| log.is_admitted());
         let published = is_admitted.then_some(state);
         let mut member = Member {
@@ -229,7 +238,8 @@ impl Member {
         }
     }
 
-    /// Whether the member can accept packets on this channel. If not, leave them unread, so that their sender waits.
+    /// Whether the member can accept packets on this channel. If not, leave them unread, so that
+    /// their sender waits.
     #[doc(alias = "backpressure")]
     pub fn takes(&self, channel: Channel) -> bool {
         let has_capacity = self.inbox.bytes() < self.cx.settings.limits.backlog;
@@ -237,8 +247,9 @@ impl Member {
         channel == Channel::Datagram || has_capacity && self.components().is_none_or(keeps_up)
     }
 
-    /// The next thing for the driver to do. `now` reads a monotonic clock that also advances while the machine sleeps. It must not
-    /// return a cached time. Otherwise a lease lasts too long, and reads can be stale. A clock that goes backwards is logged, and reported as
+    /// The next thing for the driver to do. `now` reads a monotonic clock that also advances while
+    /// the machine sleeps. It must not return a cached time. Otherwise a lease lasts too long, and
+    /// reads can be stale. A clock that goes backwards is logged, and reported as
     /// [`Condition::ClockWentBack`](super::Condition::ClockWentBack).
     pub fn next(&mut self, now: impl Fn() -> Duration) -> Output {
         loop {
@@ -280,9 +291,10 @@ impl Member {
         self.log.as_deref().is_none_or(WithLog::is_admitted)
     }
 
-    /// A member that is paused, unfit, about to stop or waiting for its database votes, but does not campaign. Nor does one whose
-    /// state differs or is damaged. If that is elected because no other voter can be, it takes the lease, because neither must stop any work.
-    /// A copied directory that still waits does not vote either.
+    /// A member that is paused, unfit, about to stop or waiting for its database votes, but does
+    /// not campaign. Nor does one whose state differs or is damaged. If that is elected because no
+    /// other voter can be, it takes the lease, because neither must stop any work. A copied
+    /// directory that still waits does not vote either.
     fn may_campaign(&self) -> bool {
         let cx = &self.cx;
         let stays_out = |components: &Components| {
@@ -340,10 +352,11 @@ impl Member {
             }
             Phase::Running => {
                 self.start_log_job();
-                // The core's actions come first, because until then its state is ahead of the log and the state file. The term and the
-                // pause precede the timers, or an election could begin in a used term, or on a member without its state.
-                // Timers come before inputs, so that a flood of packets cannot delay a heartbeat or an election. The components come
-                // after them, so that all requests of a turn share one proposal.
+                // The core's actions come first, because until then its state is ahead of the log
+                // and the state file. The term and the pause precede the timers, or an election
+                // could begin in a used term, or on a member without its state. Timers come before
+                // inputs, so that a flood of packets cannot delay a heartbeat or an election. The
+                // components come after them, so that all requests of a turn share one proposal.
                 self.poll_core()
                     || self.poll_driver()
                     || self.raise_term()
@@ -369,7 +382,8 @@ impl Member {
             Phase::Running => [
                 handshakes,
                 self.cx.node.deadlines().earliest(),
-                // The deadline of a transfer may have passed while the member still waits for its commands, or for its release.
+                // The deadline of a transfer may have passed while the member still waits for its
+                // commands, or for its release.
                 self.drain
                     .deadline()
                     .or(stay)
@@ -412,7 +426,8 @@ impl Member {
         cx.peers_mut().start_over();
         log.components
             .start_over(cx, empty, log.admission.random.next());
-        // A new core is not paused. This must happen before its first timer, or a paused or unfit member would campaign.
+        // A new core is not paused. This must happen before its first timer, or a paused or unfit
+        // member would campaign.
         if !may_campaign {
             cx.step(Event::Pause);
         }
@@ -453,7 +468,8 @@ impl Member {
     fn stop(&mut self, result: Result<(), Failure>) {
         self.has_stopped = true;
         self.stop_signal.raise();
-        // The lease is withdrawn first, so that no thread still works under it when the peers hear of the stop.
+        // The lease is withdrawn first, so that no thread still works under it when the peers hear
+        // of the stop.
         self.publisher.stop(&mut self.cx);
         if self.is_admitted()
             && let Some(log) = &mut self.log
@@ -481,7 +497,8 @@ impl WithLog {
         self.admission.disk_identity().is_admitted()
     }
 
-    /// Admission compares this member's history with those of its peers, so it needs the current positions before each call.
+    /// Admission compares this member's history with those of its peers, so it needs the current
+    /// positions before each call.
     fn update_admission(&mut self, cx: &Context) {
         let components = &self.components;
         self.admission

@@ -173,11 +173,13 @@ impl Member {
 
     fn receive_message(&mut self, from: NodeId, mut message: Message, trailer: Option<Trailer>) {
         let cx = &mut self.cx;
-        // Every choice of a successor looks at this flag. The sender may have missed the comparison.
+        // Every choice of a successor looks at this flag. The sender may have missed the
+        // comparison.
         if let (Message::HeartbeatResponse(response), Some(log)) = (&mut message, &self.log) {
             response.can_campaign &= !log.components.should_not_lead(cx, from);
         }
-        // A node that has no log yet must not vote, because it may be a former voter that has lost its disk.
+        // A node that has no log yet must not vote, because it may be a former voter that has lost
+        // its disk.
         let asks_for_vote = matches!(
             message,
             Message::RequestVote(_) | Message::RequestPreVote(_)
@@ -374,8 +376,9 @@ impl Member {
     }
 }
 
-/// An old copy of a former only voter can elect itself in the term of the real leader. If the core has followed it, it drops the real
-/// leader's messages for the rest of that term, so the term must end once the copy is silent.
+/// An old copy of a former only voter can elect itself in the term of the real leader. If the core
+/// has followed it, it drops the real leader's messages for the rest of that term, so the term must
+/// end once the copy is silent.
 fn is_from_second_leader(cx: &Context, from: NodeId, message: &Message) -> bool {
     matches!(message, Message::Heartbeat(heartbeat) if heartbeat.term == cx.state().current_term())
         && cx.known_leader().is_none()

@@ -1,4 +1,5 @@
-//! The steps of a turn. Each returns whether it did anything, and [`Member::step`] decides their order.
+//! The steps of a turn. Each returns whether it did anything, and [`Member::step`] decides their
+//! order.
 
 use raft_core::{Event, Timer};
 
@@ -26,7 +27,8 @@ impl Member {
         true
     }
 
-    /// Publishes the view and the pending replies. Counts as a step only if it completes a shutdown.
+    /// Publishes the view and the pending replies. Counts as a step only if it completes a
+    /// shutdown.
     pub(super) fn poll_driver(&mut self) -> bool {
         self.poll_departures();
         // A caller that gets the reply to a transfer must not find the old lease in the view.
@@ -62,15 +64,15 @@ impl Member {
         }
     }
 
-    /// Moves to the term that a restored backup requires. This precedes all timers, so that no leader is elected in a term whose
-    /// fencing tokens were already used.
+    /// Moves to the term that a restored backup requires. This precedes all timers, so that no
+    /// leader is elected in a term whose fencing tokens were already used.
     pub(super) fn raise_term(&mut self) -> bool {
         let log = self.log.as_ref();
         log.is_some_and(|log| log.components.raise_term(&mut self.cx))
     }
 
-    /// Pauses the core while the database is missing or being imported, the state differs or is damaged, or the directory is a copy
-    /// that may be old.
+    /// Pauses the core while the database is missing or being imported, the state differs or is
+    /// damaged, or the directory is a copy that may be old.
     pub(super) fn poll_pause(&mut self) -> bool {
         let Some(log) = self.log.as_deref_mut() else {
             return false;
@@ -91,8 +93,9 @@ impl Member {
     }
 
     pub(super) fn poll_timer(&mut self) -> bool {
-        // A leader that has been away must step down before it sends a heartbeat, which would interrupt the election of its successor,
-        // and show followers an old commit index as current.
+        // A leader that has been away must step down before it sends a heartbeat, which would
+        // interrupt the election of its successor, and show followers an old commit index as
+        // current.
         let now = self.cx.now;
         let deadlines = self.cx.core().deadlines_mut();
         if deadlines.get(Timer::Election).is_some_and(|due| due < now) {

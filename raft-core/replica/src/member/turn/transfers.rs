@@ -35,7 +35,8 @@ pub(super) fn request(
     }
 }
 
-/// Continues a transfer after the driver has stopped its work, or has failed to. After a refusal the driver resumes it.
+/// Continues a transfer after the driver has stopped its work, or has failed to. After a refusal
+/// the driver resumes it.
 pub(super) fn hand_over(
     cx: &mut Stepper,
     leadership: &mut LeadershipState,
@@ -46,7 +47,8 @@ pub(super) fn hand_over(
     begin(cx, leadership, to.or(named), work)
 }
 
-/// Continues a transfer whose driver has not stopped its work in time. Returns whether there was one.
+/// Continues a transfer whose driver has not stopped its work in time. Returns whether there was
+/// one.
 pub(super) fn expire(cx: &mut Stepper, leadership: &mut LeadershipState) -> bool {
     let is_overdue = leadership.is_overdue(cx);
     if is_overdue {

@@ -1,10 +1,13 @@
-//! What a leader tells its followers about the voters, so that every member can give a true [verdict](crate::member::verdict).
+//! What a leader tells its followers about the voters, so that every member can give a true
+//! [verdict](crate::member::verdict).
 //!
-//! It travels in the [trailer](super::trailer) of each heartbeat. The format is postcard, so the order of variants and fields is fixed.
+//! It travels in the [trailer](super::trailer) of each heartbeat. The format is postcard, so the
+//! order of variants and fields is fixed.
 
 use serde::{Deserialize, Serialize};
 
-/// How many voters an assessment names. It counts all of them, so the limit only shortens the explanation.
+/// How many voters an assessment names. It counts all of them, so the limit only shortens the
+/// explanation.
 pub(crate) const MAX_IMPAIRMENTS: usize = 4;
 
 /// Why a leader does not count on a voter. Not a stable interface.
@@ -22,7 +25,8 @@ pub enum Impairment {
     DiskFull,
     /// It can append to its log, but cannot replace a file, so it would fail at the next election.
     CannotVote,
-    /// It is stopping, or accepts no entries for another reason, including any that only a later release reports.
+    /// It is stopping, or accepts no entries for another reason, including any that only a later
+    /// release reports.
     #[serde(other)]
     Other,
 }

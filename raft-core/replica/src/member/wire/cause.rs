@@ -22,13 +22,16 @@ pub enum Cause {
     DiskFull,
     /// A member has lost entries that it had acknowledged.
     EntriesLost,
-    /// A stream breaks whenever a request or an entry is sent, as it does if the transport cannot carry a packet of that size.
+    /// A stream breaks whenever a request or an entry is sent, as it does if the transport cannot
+    /// carry a packet of that size.
     StreamBreaks = 6,
     /// No leader is known, and too many voters have empty or refused disks to elect one.
     MajorityLost = 7,
-    /// A follower does not catch up, because the leader has no space for the entries that are written meanwhile.
+    /// A follower does not catch up, because the leader has no space for the entries that are
+    /// written meanwhile.
     LeaderDiskTooSmall = 8,
-    /// Entries are not committed for another reason, including any that only a later release reports.
+    /// Entries are not committed for another reason, including any that only a later release
+    /// reports.
     #[serde(other)]
     Stalled = 5,
 }

@@ -27,13 +27,15 @@ pub struct ComparedMember {
     pub id: NodeId,
     /// Whether it differs, or why it was not compared.
     pub result: Compared,
-    /// The [`VERSION`](crate::StateMachine::VERSION) of its binary, if it has computed a fingerprint.
+    /// The [`VERSION`](crate::StateMachine::VERSION) of its binary, if it has computed a
+    /// fingerprint.
     pub version: Option<u32>,
     /// The hash of its state.
     pub fingerprint: Option<u64>,
 }
 
-/// What a [`Comparison`] has found for one member. All variants but the first two mean that it was not compared.
+/// What a [`Comparison`] has found for one member. All variants but the first two mean that it was
+/// not compared.
 // The order of the variants is part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -49,11 +51,13 @@ pub enum Compared {
     Unsupported,
     /// It has not responded, or has taken much longer than the others.
     Silent,
-    /// It was writing a snapshot or still hashing, or had already passed the entry, in each of several attempts.
+    /// It was writing a snapshot or still hashing, or had already passed the entry, in each of
+    /// several attempts.
     Busy,
     /// It is waiting for the cluster's state, or for space to apply entries.
     NoState,
-    /// Its state machine has returned an error, which that member has logged as `fingerprint_failed`.
+    /// Its state machine has returned an error, which that member has logged as
+    /// `fingerprint_failed`.
     Failed,
 }
 
@@ -148,8 +152,8 @@ impl Comparison {
             .count()
     }
 
-    /// The members that are equal to a majority of the voters. A smaller group proves nothing, because its members may share a wrong
-    /// state.
+    /// The members that are equal to a majority of the voters. A smaller group proves nothing,
+    /// because its members may share a wrong state.
     pub(crate) fn confirmed(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let is_confirmed = |own: &&ComparedMember| {
             let equal = self.with(Compared::Equal);

@@ -1,4 +1,5 @@
-//! The first bytes of every packet except a handshake. They name the cluster, the incarnations of both ends, and the sending process.
+//! The first bytes of every packet except a handshake. They name the cluster, the incarnations of
+//! both ends, and the sending process.
 
 /// No frame without a header begins with one of these bytes.
 const MARK: u8 = 0xf5;

@@ -1,7 +1,8 @@
 //! Which disk holds each node id, as the log records it.
 //!
-//! An incarnation is the time during which one disk holds a node id. Its number rises only while the id is not a member. So the core never
-//! deals with two disks of one id at a time, and can call both by that id.
+//! An incarnation is the time during which one disk holds a node id. Its number rises only while
+//! the id is not a member. So the core never deals with two disks of one id at a time, and can call
+//! both by that id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,13 +16,15 @@ use crate::files::disk_identity::{BootstrapRecord, DiskId};
 pub(crate) struct Incarnations {
     pub(crate) cluster_id: u64,
     pub(crate) bootstrap: BootstrapRecord,
-    /// The latest incarnation of each node id. Removed ids stay, because their numbers must not repeat.
+    /// The latest incarnation of each node id. Removed ids stay, because their numbers must not
+    /// repeat.
     pub(crate) all: BTreeMap<NodeId, Incarnation>,
     /// The entries of early releases end before this field.
     pub(crate) marks: Marks,
 }
 
-/// The [`Purpose`] of the node ids that are not plain voters. The mark of a removed id has no effect.
+/// The [`Purpose`] of the node ids that are not plain voters. The mark of a removed id has no
+/// effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(crate) struct Marks {
     /// See [`goals`](crate::member::membership::goals).
@@ -32,7 +35,8 @@ pub(crate) struct Marks {
     pub(crate) permanent: BTreeSet<NodeId>,
 }
 
-/// Empty sets at the end are left out, so that a cluster that does not use them writes the bytes of earlier releases.
+/// Empty sets at the end are left out, so that a cluster that does not use them writes the bytes of
+/// earlier releases.
 impl Serialize for Marks {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let sets = [&self.read_replicas, &self.extra_nodes, &self.permanent];
@@ -55,7 +59,8 @@ pub(crate) enum Purpose {
     ReadReplica,
     /// A voter that the leader removes when it is silent.
     Extra,
-    /// A voter that an operator has promoted while the cluster scales. It never becomes an extra node.
+    /// A voter that an operator has promoted while the cluster scales. It never becomes an extra
+    /// node.
     Permanent,
 }
 
@@ -66,7 +71,8 @@ pub(crate) struct Incarnation {
     pub(crate) since: LogPosition,
     pub(crate) disk: DiskId,
     pub(crate) origin: Origin,
-    /// Why the node is being removed. This is written before the removal, and applies only once the id is not a member.
+    /// Why the node is being removed. This is written before the removal, and applies only once the
+    /// id is not a member.
     pub(crate) leaving: Option<Leaving>,
 }
 
@@ -75,8 +81,8 @@ pub(crate) enum Origin {
     Bootstrap,
     /// An operator has added it, or it belongs to a read replica. Only an operator promotes it.
     Added,
-    /// A leader has assigned it to a replacement disk or to a node that joins by itself, or has begun to promote a read replica.
-    /// Any leader promotes it.
+    /// A leader has assigned it to a replacement disk or to a node that joins by itself, or has
+    /// begun to promote a read replica. Any leader promotes it.
     Healed,
 }
 
@@ -124,7 +130,8 @@ impl Incarnation {
 }
 
 impl Incarnations {
-    /// The incarnations of a cluster that gets its cluster id. After a recovery, the numbers continue from `before`.
+    /// The incarnations of a cluster that gets its cluster id. After a recovery, the numbers
+    /// continue from `before`.
     pub(crate) fn new(
         cluster_id: u64,
         bootstrap: BootstrapRecord,
@@ -139,7 +146,8 @@ impl Incarnations {
             let leaving = match (members.slot_of(*id), rank.disk) {
                 (Some(_), _) => None,
                 (None, DiskId::NONE) => Some(Leaving::Vacated),
-                // This node is in the provisional record, but has left. It is treated like any other that left before the cluster id.
+                // This node is in the provisional record, but has left. It is treated like any
+                // other that left before the cluster id.
                 (None, _) => continue,
             };
             all.insert(
@@ -154,7 +162,8 @@ impl Incarnations {
             .iter_mut()
             .filter(|(id, _)| members.slot_of(**id).is_none())
         {
-            // A node that was healing at a recovery is treated like the members that it has removed.
+            // A node that was healing at a recovery is treated like the members that it has
+            // removed.
             if incarnation.leaving != Some(Leaving::Removed) {
                 *incarnation = Incarnation {
                     leaving: Some(Leaving::Vacated),

@@ -1,7 +1,8 @@
 //! What members send to each other, and its encoding.
 //!
-//! Members of different releases run in one cluster, so every byte here is fixed once it is released. These modules import no component,
-//! so a change to a component cannot alter a format by accident, and any component can use them.
+//! Members of different releases run in one cluster, so every byte here is fixed once it is
+//! released. These modules import no component, so a change to a component cannot alter a format by
+//! accident, and any component can use them.
 //!
 //! | a [`packet`] carries | modules |
 //! |---|---|

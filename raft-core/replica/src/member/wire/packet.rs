@@ -10,7 +10,8 @@ use super::trailer;
 /// How a packet travels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Channel {
-    /// Votes, heartbeats, responses and handshakes. They may be lost, repeated or reordered, but must not wait behind the other channels.
+    /// Votes, heartbeats, responses and handshakes. They may be lost, repeated or reordered, but
+    /// must not wait behind the other channels.
     Datagram,
     /// Entries and requests, in order, until the link [breaks](LinkEvent::Broken).
     Ordered,
@@ -18,23 +19,27 @@ pub enum Channel {
     Bulk,
 }
 
-/// Data for another member. A transport needs only [`channel`](Packet::channel), [`to_bytes`](Packet::to_bytes) and
-/// [`from_bytes`](Packet::from_bytes). New features of the member are new frames, so they change no transport.
+/// Data for another member. A transport needs only [`channel`](Packet::channel),
+/// [`to_bytes`](Packet::to_bytes) and [`from_bytes`](Packet::from_bytes). New features of the
+/// member are new frames, so they change no transport.
 ///
-/// A transport must carry packets of up to [`Limits::largest_packet`](crate::member::Limits::largest_packet) bytes. If it cannot, it must
+/// A transport must carry packets of up to
+/// [`Limits::largest_packet`](crate::member::Limits::largest_packet) bytes. If it cannot, it must
 /// report the link as [broken](LinkEvent::Broken), and the status then says that [nothing
 /// commits](crate::member::LogStatus::cannot_commit).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Packet {
     /// A message of the core without entries.
     Message(Message),
-    /// A header that names the cluster, followed by such a message and perhaps a trailer, or by a probe that measures the round trip. It has
-    /// at most [`MAX_DATAGRAM`](Packet::MAX_DATAGRAM) bytes.
+    /// A header that names the cluster, followed by such a message and perhaps a trailer, or by a
+    /// probe that measures the round trip. It has at most [`MAX_DATAGRAM`](Packet::MAX_DATAGRAM)
+    /// bytes.
     Datagram(Bytes),
     /// A handshake, in at most [`MAX_HELLO`](Packet::MAX_HELLO) bytes and usually in under 400.
     #[doc(alias = "handshake")]
     Hello(Bytes),
-    /// A frame, in consecutive parts so that large entries are not copied. It may arrive as one part.
+    /// A frame, in consecutive parts so that large entries are not copied. It may arrive as one
+    /// part.
     Frame(Vec<Bytes>),
     /// A transfer with this header begins, and replaces an unfinished one.
     BulkBegan(Bytes),
@@ -130,14 +135,16 @@ impl Packet {
 pub enum LinkOrder {
     /// These are all peers from now on.
     Peers(Vec<Peer>),
-    /// Connect to the peer if necessary, and report [`LinkEvent::Room`] once, as soon as the channel has send credit. The member repeats
-    /// this each election timeout.
+    /// Connect to the peer if necessary, and report [`LinkEvent::Room`] once, as soon as the
+    /// channel has send credit. The member repeats this each election timeout.
     Connect(NodeId, Channel),
-    /// Drop the queued packets for this peer, and close the streams on which you send to it. The next packet or [`Connect`](Self::Connect)
-    /// opens a new one. You need not report [`LinkEvent::Broken`] for this.
+    /// Drop the queued packets for this peer, and close the streams on which you send to it. The
+    /// next packet or [`Connect`](Self::Connect) opens a new one. You need not report
+    /// [`LinkEvent::Broken`] for this.
     ///
-    /// The member orders this when it loses its leader or its leadership. That often follows a partition, which may have killed the
-    /// streams without any error. A transport that keeps them then delivers nothing until it notices.
+    /// The member orders this when it loses its leader or its leadership. That often follows a
+    /// partition, which may have killed the streams without any error. A transport that keeps them
+    /// then delivers nothing until it notices.
     Reset(NodeId),
 }
 
@@ -149,13 +156,16 @@ pub struct Peer {
     pub id: NodeId,
     /// Its address.
     pub address: String,
-    /// Whether it was removed. Its address may belong to another node by now, so wait for it to connect.
+    /// Whether it was removed. Its address may belong to another node by now, so wait for it to
+    /// connect.
     pub is_former: bool,
-    /// Whether it has just restarted in order, so that its name may still resolve to its former host. Only then may a transport reach it
-    /// anywhere else, and must report its handshakes as [`LinkEvent::Detoured`]. A transport may ignore this.
+    /// Whether it has just restarted in order, so that its name may still resolve to its former
+    /// host. Only then may a transport reach it anywhere else, and must report its handshakes as
+    /// [`LinkEvent::Detoured`]. A transport may ignore this.
     pub may_move: bool,
-    /// After a recovery, a host of the other cluster may run under this node id at another address. A transport that drops the
-    /// handshakes from there should respond to them with this, and report [`LinkEvent::OtherCluster`].
+    /// After a recovery, a host of the other cluster may run under this node id at another address.
+    /// A transport that drops the handshakes from there should respond to them with this, and
+    /// report [`LinkEvent::OtherCluster`].
     pub recovery: Option<Recovery>,
 }
 
@@ -163,26 +173,30 @@ pub struct Peer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LinkEvent {
-    /// The send credit that [`LinkOrder::Connect`] asked for: the member may send this many bytes, and one packet more, before it asks
-    /// again.
+    /// The send credit that [`LinkOrder::Connect`] asked for: the member may send this many bytes,
+    /// and one packet more, before it asks again.
     #[doc(alias = "credit")]
     Room(Channel, usize),
     /// The connection to the peer has ended, and packets may be lost.
     ///
-    /// Also close a stream and report this if the peer has not acknowledged its bytes for several election timeouts. A write to a dead
-    /// TCP connection succeeds while the buffer has space, so a timeout on the write does not show that.
+    /// Also close a stream and report this if the peer has not acknowledged its bytes for several
+    /// election timeouts. A write to a dead TCP connection succeeds while the buffer has space, so
+    /// a timeout on the write does not show that.
     Broken,
-    /// More bytes of an unfinished frame have arrived from the peer. Without this event, a frame that takes longer than two
-    /// election timeouts causes an election.
+    /// More bytes of an unfinished frame have arrived from the peer. Without this event, a frame
+    /// that takes longer than two election timeouts causes an election.
     Receiving,
-    /// The peer's datagrams arrive, but the other channels do not work, for this reason. `None` ends that state. The event is
-    /// optional, and serves only the [status](crate::member::LogStatus::cannot_commit).
+    /// The peer's datagrams arrive, but the other channels do not work, for this reason. `None`
+    /// ends that state. The event is optional, and serves only the
+    /// [status](crate::member::LogStatus::cannot_commit).
     Blocked(Option<Cause>),
-    /// A node that is not one of the peers has sent a packet. With an address, it has proved that it belongs to the cluster.
+    /// A node that is not one of the peers has sent a packet. With an address, it has proved that
+    /// it belongs to the cluster.
     Called(Option<String>),
-    /// The content of a [`Packet::Hello`] from a peer that [may move](Peer::may_move), and is not at its address.
+    /// The content of a [`Packet::Hello`] from a peer that [may move](Peer::may_move), and is not
+    /// at its address.
     Detoured(Bytes),
-    /// The transport has sent a [`Recovery::response`] to another host with this peer's id. The event is optional, and serves only the
-    /// [status](crate::member::LogStatus::other_cluster).
+    /// The transport has sent a [`Recovery::response`] to another host with this peer's id. The
+    /// event is optional, and serves only the [status](crate::member::LogStatus::other_cluster).
     OtherCluster,
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The format is postcard, so the order of variants and fields is fixed. Later releases may append fields.
+/// The format is postcard, so the order of variants and fields is fixed. Later releases may append
+/// fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Probe {
     pub(crate) kind: Kind,

@@ -1,4 +1,5 @@
-//! The encoding of the [address book](crate::member::address_book) in entries and snapshots. It is postcard, so the order of the fields is fixed.
+//! The encoding of the [address book](crate::member::address_book) in entries and snapshots. It is
+//! postcard, so the order of the fields is fixed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::incarnations::{Incarnation, Incarnations, Leaving, Origin};
 use crate::files::disk_identity::DiskId;
 
-/// The first byte of an entry with addresses. Requests are written in `MessagePack`, which never uses this byte.
+/// The first byte of an entry with addresses. Requests are written in `MessagePack`, which never
+/// uses this byte.
 const ADDRESSES: u8 = 0xc1;
 
 pub(crate) type Addresses = BTreeMap<NodeId, String>;
@@ -36,7 +38,8 @@ pub(crate) struct Update {
     pub(crate) incarnations: Option<Incarnations>,
 }
 
-/// Reads a value whose last three fields may be missing, because they are empty or earlier releases did not write them.
+/// Reads a value whose last three fields may be missing, because they are empty or earlier releases
+/// did not write them.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(&[bytes, &[0, 0, 0]].concat()).ok()
 }

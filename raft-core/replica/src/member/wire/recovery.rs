@@ -1,8 +1,9 @@
 //! Lets a recovered cluster and its former cluster learn of each other, wherever their nodes are.
 //!
-//! The node id of a former node usually belongs to a new host, so the transport never sends to it, and none of its frames is fresh. Without
-//! a response, a majority of such nodes would lead beside the recovered cluster for ever. A survivor that has moved is a stranger to the
-//! former cluster in the same way. It stops nobody, but both clusters must report the other.
+//! The node id of a former node usually belongs to a new host, so the transport never sends to it,
+//! and none of its frames is fresh. Without a response, a majority of such nodes would lead beside
+//! the recovered cluster for ever. A survivor that has moved is a stranger to the former cluster in
+//! the same way. It stops nobody, but both clusters must report the other.
 
 use std::sync::Arc;
 
@@ -12,7 +13,8 @@ use raft_core::NodeId;
 use super::handshake::Handshake;
 use crate::files::disk_identity::{DiskId, DiskIdentity, DiskStatus};
 
-/// What a transport needs to respond to a node on the other side of a [recovery](crate::member::recover).
+/// What a transport needs to respond to a node on the other side of a
+/// [recovery](crate::member::recover).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery(Arc<(NodeId, DiskIdentity)>);
 
@@ -23,8 +25,10 @@ impl Recovery {
             .then(|| Recovery(Arc::new((id, own.clone()))))
     }
 
-    /// If this content of a [`Packet::Hello`](crate::member::Packet::Hello) comes from a former cluster, or from one that was
-    /// recovered from this cluster, returns the content of one that tells its sender so. It is no longer than the request. The request may be a replay from any address, so limit the rate.
+    /// If this content of a [`Packet::Hello`](crate::member::Packet::Hello) comes from a former
+    /// cluster, or from one that was recovered from this cluster, returns the content of one that
+    /// tells its sender so. It is no longer than the request. The request may be a replay from any
+    /// address, so limit the rate.
     pub fn response(&self, from: NodeId, handshake: &[u8]) -> Option<Bytes> {
         let (id, own) = &*self.0;
         let theirs = Handshake::decode(handshake)?.disk_identity;
@@ -44,7 +48,8 @@ impl Recovery {
     }
 }
 
-/// Whether the cluster of the first node is a recovery of that of the second. `old_has_entries` is about the log of the second.
+/// Whether the cluster of the first node is a recovery of that of the second. `old_has_entries` is
+/// about the log of the second.
 pub(crate) fn supersedes(
     (new_id, new): (NodeId, &DiskIdentity),
     (old_id, old): (NodeId, &DiskIdentity),

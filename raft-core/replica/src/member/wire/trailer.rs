@@ -1,7 +1,8 @@
-//! The bytes that follow a heartbeat, its response or a vote in the same datagram. They tell the receiver the sender's progress, and the
-//! cluster's time.
+//! The bytes that follow a heartbeat, its response or a vote in the same datagram. They tell the
+//! receiver the sender's progress, and the cluster's time.
 //!
-//! A follower that lags also lags in reading its stream, so the stream cannot tell it how far behind it is. Heartbeats are never queued.
+//! A follower that lags also lags in reading its stream, so the stream cannot tell it how far
+//! behind it is. Heartbeats are never queued.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use super::assessment::Assessment;
 use super::header::Header;
 use super::packet::Packet;
 
-/// The format is postcard, so the order of variants and fields is fixed. Later releases may append fields.
+/// The format is postcard, so the order of variants and fields is fixed. Later releases may append
+/// fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Trailer {
     Leader {
@@ -66,7 +68,8 @@ pub(crate) struct ElectionHealth {
     /// The voters that it does not hear, with a bit for each slot.
     pub(crate) unheard: u64,
     pub(crate) cannot_vote: bool,
-    /// The voters that it hears, but that do not hear it. It follows the other fields, and is left out if there are none.
+    /// The voters that it hears, but that do not hear it. It follows the other fields, and is left
+    /// out if there are none.
     #[serde(skip)]
     pub(crate) deaf: u64,
 }

@@ -1,4 +1,5 @@
-//! Sums up an encoded state for each field of its type. Sums ignore the order of maps and sets, and need no copy of the state.
+//! Sums up an encoded state for each field of its type. Sums ignore the order of maps and sets, and
+//! need no copy of the state.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -33,11 +34,13 @@ pub(super) struct Census(pub(super) Vec<Field>, Grain);
 pub(super) enum Grain {
     /// Only the fields of structs. Stored summaries depend on this.
     Fields,
-    /// Also each variant, and the keys of each map. A struct that is counted together with an enum or a map looks like a map.
+    /// Also each variant, and the keys of each map. A struct that is counted together with an enum
+    /// or a map looks like a map.
     Variants,
 }
 
-/// All occurrences of a field, or all values of a map. The items of a list belong to the list's field.
+/// All occurrences of a field, or all values of a map. The items of a list belong to the list's
+/// field.
 #[derive(Clone, Default)]
 pub(super) struct Field {
     /// The hash of its name.
@@ -69,7 +72,8 @@ pub(super) struct Counts {
     pub(super) floats_as_f32: u64,
     /// The place of the first text that is not the name of a variant.
     pub(super) free_text: Option<Range<u64>>,
-    /// The place of the first scalar or key, or in the tree form of the first text. Replacing it shows whether the type reads the field.
+    /// The place of the first scalar or key, or in the tree form of the first text. Replacing it
+    /// shows whether the type reads the field.
     pub(super) sample: Option<Range<u64>>,
     /// Where the first value begins.
     pub(super) start: Option<u64>,
@@ -83,7 +87,8 @@ pub(super) struct MapHeader {
     pub(super) length: u64,
 }
 
-/// How often each byte other than zero occurs in values. Neither a wider number nor `serde_bytes` changes that.
+/// How often each byte other than zero occurs in values. Neither a wider number nor `serde_bytes`
+/// changes that.
 #[derive(Clone)]
 pub(super) struct Histogram(pub(super) [u64; 256]);
 
@@ -137,7 +142,8 @@ impl Census {
         state.0.write(form, &mut counter).map(|()| counter.census)
     }
 
-    /// Counts the image from which this state was loaded. Each field keeps its index, and those that the state lacks follow.
+    /// Counts the image from which this state was loaded. Each field keeps its index, and those
+    /// that the state lacks follow.
     pub(super) fn of_image(
         &self,
         image: &mut dyn Read,
@@ -174,7 +180,8 @@ impl Census {
         children.filter_map(|(key, child)| self.0[*child].name.as_ref().and(Some(key)))
     }
 
-    /// Whether this field holds structs, and no key in it is data. An empty map may be a cache, unless it is the whole state.
+    /// Whether this field holds structs, and no key in it is data. An empty map may be a cache,
+    /// unless it is the whole state.
     pub(super) fn is_struct(&self, index: usize) -> bool {
         let children = &self.0[index].children;
         !children.contains_key(&ANY_KEY)
@@ -185,7 +192,8 @@ impl Census {
         if let Some(child) = self.0[parent].children.get(&key) {
             return *child;
         }
-        // A recursive type would have a field for each of its values. One repetition of a name is no sign of that yet.
+        // A recursive type would have a field for each of its values. One repetition of a name is
+        // no sign of that yet.
         let namesakes = Vec::from_iter(
             self.lineage(parent)
                 .filter(|ancestor| self.0[*ancestor].key == key),
@@ -390,7 +398,8 @@ impl Write for Counter<'_> {
             Form::Tree => tokens::tree(rest),
         } {
             let [start, end] = [rest, after].map(|bytes| self.written - bytes.len() as u64);
-            // A struct gets shorter if it omits a cache, so the keys of a map count instead of its length.
+            // A struct gets shorter if it omits a cache, so the keys of a map count instead of its
+            // length.
             if !matches!(token, Token::Map(_)) {
                 self.content = mix(self.content, hash(&rest[..rest.len() - after.len()]));
             }

@@ -86,7 +86,8 @@ impl<'a> Comparison<'a> {
         self.stored.0[index].counts.content != loaded.map_or(0, |field| field.counts.content)
     }
 
-    /// Whether this field, or one around it, is a cache. `caches` has the results of earlier trials.
+    /// Whether this field, or one around it, is a cache. `caches` has the results of earlier
+    /// trials.
     fn is_in_cache(&self, index: usize, caches: &mut BTreeMap<usize, bool>) -> io::Result<bool> {
         let lineage = Vec::from_iter(self.stored.lineage(index));
         // The fields that can be the nearest one around the next.

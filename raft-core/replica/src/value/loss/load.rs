@@ -1,7 +1,7 @@
 //! Compares a state with the image from which it was just loaded.
 //!
-//! A field that the type writes but never reads is a cache, and may come back with any value. So a field that still exists counts only if
-//! it has changed in a way that is typical of a loss.
+//! A field that the type writes but never reads is a cache, and may come back with any value. So a
+//! field that still exists counts only if it has changed in a way that is typical of a loss.
 
 use std::io::{self, Read};
 use std::ops::Range;
@@ -12,10 +12,12 @@ use crate::value::fields::{SENTINEL_NUMBER, SENTINEL_TEXT};
 use crate::value::names::Names;
 use crate::value::state::Form;
 
-/// How many fields with an unknown variant are tested. Each test decodes the whole image, once or twice.
+/// How many fields with an unknown variant are tested. Each test decodes the whole image, once or
+/// twice.
 const MAX_TRIALS: usize = 4;
-/// In the plain form, this wraps the value after it so that a type refuses it, unless it does not read that value. It is eight lists around
-/// a map with the key nil. The lists are not enough: serde reads a struct from a list, and its first field may be a JSON value.
+/// In the plain form, this wraps the value after it so that a type refuses it, unless it does not
+/// read that value. It is eight lists around a map with the key nil. The lists are not enough:
+/// serde reads a struct from a list, and its first field may be a JSON value.
 pub(super) const WRAPPER: &[u8] = b"\x91\x91\x91\x91\x91\x91\x91\x91\x81\xc0";
 
 impl InMemory<'_> {
@@ -82,7 +84,8 @@ impl InMemory<'_> {
             .filter_map(|index| Some((index, both.unknown_variant(index)?)))
             .take(MAX_TRIALS)
         {
-            // With an alias, any other name is refused, or gives another state. A cache accepts any value.
+            // With an alias, any other name is refused, or gives another state. A cache accepts any
+            // value.
             let trial = read_with(self.0.decoder(), image, &place, SENTINEL_TEXT)?;
             if trial.is_some_and(|trial| {
                 InMemory(&*trial)
@@ -127,7 +130,8 @@ struct Comparison<'a> {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Shortfall {
-    /// The state has all bytes of the stored values. An alias or a conversion may have moved them to another field.
+    /// The state has all bytes of the stored values. An alias or a conversion may have moved them
+    /// to another field.
     None,
     /// Some occur less often.
     Repetitions,
@@ -215,7 +219,8 @@ impl<'a> Comparison<'a> {
         keys.peek().is_some() && keys.all(|key| names.flattened.0.contains(key))
     }
 
-    /// Where the image has a value of this field, if the state may have the field under another name.
+    /// Where the image has a value of this field, if the state may have the field under another
+    /// name.
     fn possible_alias(&self, index: usize) -> Option<Range<u64>> {
         let (before, after) = self.counts(index);
         let is_renamed = after.occurrences == 0 && self.new_fields(self.stored.0[index].parent) > 0;
@@ -230,8 +235,8 @@ impl<'a> Comparison<'a> {
             .count()
     }
 
-    /// Whether the image has none of this struct's fields, and its keys do not look like their former names. They may be data, which must
-    /// not be logged.
+    /// Whether the image has none of this struct's fields, and its keys do not look like their
+    /// former names. They may be data, which must not be logged.
     fn may_be_map(&self, index: usize) -> bool {
         let known = self.loaded.0[index].children.len();
         let keys = &self.stored.0[index].children;

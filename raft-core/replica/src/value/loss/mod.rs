@@ -1,12 +1,15 @@
 //! Finds the data that a release of the application has dropped or changed.
 //!
-//! Serde skips a field that it does not know, so a renamed field with a default loads as empty, without an error. [`load`] compares a state
-//! with the image from which it was loaded, by a [`census`] of both.
+//! Serde skips a field that it does not know, so a renamed field with a default loads as empty,
+//! without an error. [`load`] compares a state with the image from which it was loaded, by a
+//! [`census`] of both.
 //!
-//! Many changes of a type are harmless, and a type may drop a cache on purpose. So a difference counts only if no such change explains it:
-//! the check misses a loss rather than raise a false alarm. A false alarm on a binary's own image would keep all members down after a power
-//! cut. So the writer runs the check too, and appends the fields that it reports to the state, where they are exempt for every reader.
-//! It stores no image that has [`changes`] outside caches and dropped fields, so only those can become exempt.
+//! Many changes of a type are harmless, and a type may drop a cache on purpose. So a difference
+//! counts only if no such change explains it: the check misses a loss rather than raise a false
+//! alarm. A false alarm on a binary's own image would keep all members down after a power cut. So
+//! the writer runs the check too, and appends the fields that it reports to the state, where they
+//! are exempt for every reader. It stores no image that has [`changes`] outside caches and dropped
+//! fields, so only those can become exempt.
 
 mod census;
 mod changes;
@@ -30,7 +33,8 @@ use crate::medium::Medium;
 /// Opens the same bytes again.
 pub(crate) type Reopen<'a> = &'a dyn Fn() -> io::Result<Box<dyn Read + 'a>>;
 
-/// An application's state in memory. It hides the type, so that the checks are compiled only once. Not a stable interface.
+/// An application's state in memory. It hides the type, so that the checks are compiled only once.
+/// Not a stable interface.
 #[derive(Clone, Copy)]
 pub struct InMemory<'a>(&'a dyn State);
 
@@ -118,15 +122,17 @@ impl<'a> InMemory<'a> {
         InMemory(state)
     }
 
-    /// The fields whose stored values this state lacks. An image that `is_newer` than this binary may have other fields: its writer may
-    /// have added one and dropped another, which looks like a rename.
+    /// The fields whose stored values this state lacks. An image that `is_newer` than this binary
+    /// may have other fields: its writer may have added one and dropped another, which looks like a
+    /// rename.
     pub(crate) fn lost_fields(
         self,
         (image, tally): (Reopen<'_>, Tally),
         is_newer: bool,
         dropped: &[&str],
     ) -> Vec<String> {
-        // The check feeds wrong values to the user's code, whose error or panic is therefore no sign of a loss.
+        // The check feeds wrong values to the user's code, whose error or panic is therefore no
+        // sign of a loss.
         let compare = AssertUnwindSafe(|| self.compare((image, tally), is_newer, dropped));
         let Ok(Ok(mut lost)) = catch_unwind(compare) else {
             return Vec::new();
@@ -173,8 +179,8 @@ fn exempt_fields(image: Reopen<'_>) -> io::Result<Vec<String>> {
     state::read(&mut image)
 }
 
-/// A checksum of an encoded state that ignores the order of its bytes, and so that of a hash map. Every load pays for it, so it has
-/// only sums that the compiler turns into vector instructions.
+/// A checksum of an encoded state that ignores the order of its bytes, and so that of a hash map.
+/// Every load pays for it, so it has only sums that the compiler turns into vector instructions.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Tally {
     is_tree: bool,
@@ -199,7 +205,8 @@ impl Write for Tally {
     }
 }
 
-/// Whether this path leads through a field that is [dropped on purpose](crate::StateMachine::DROPPED).
+/// Whether this path leads through a field that is [dropped on
+/// purpose](crate::StateMachine::DROPPED).
 fn is_declared(path: &str, dropped: &[&str]) -> bool {
     dropped
         .iter()

@@ -1,4 +1,5 @@
-//! Splits an encoded state into tokens that are the same for both of its forms, and for every width of a number.
+//! Splits an encoded state into tokens that are the same for both of its forms, and for every width
+//! of a number.
 
 use rmp::Marker;
 

@@ -1,8 +1,10 @@
-//! The fallback encoding for values that plain MessagePack would change. It is larger, but preserves nested options.
+//! The fallback encoding for values that plain MessagePack would change. It is larger, but
+//! preserves nested options.
 //!
-//! The *tree form* of a value is the MessagePack encoding of its [`Tree`]. A tree takes 32 bytes for every scalar, so the writer and the
-//! reader work on a stream, and never build one. A type with two representations uses the human-readable one, which serde expects inside
-//! a tagged enum or a flattened struct.
+//! The *tree form* of a value is the MessagePack encoding of its [`Tree`]. A tree takes 32 bytes
+//! for every scalar, so the writer and the reader work on a stream, and never build one. A type
+//! with two representations uses the human-readable one, which serde expects inside a tagged enum
+//! or a flattened struct.
 
 mod reader;
 #[cfg(test)]
@@ -14,7 +16,8 @@ pub(super) use writer::write;
 
 /// Any value. The variant names are stored in images, so they must never change.
 ///
-/// A struct is a map, a unit variant is its name, and any other variant is a map with one key. A number takes 128 bits only if it needs them.
+/// A struct is a map, a unit variant is its name, and any other variant is a map with one key. A
+/// number takes 128 bits only if it needs them.
 #[derive(Clone, Debug)]
 #[cfg_attr(test, derive(serde::Serialize))]
 pub(super) enum Tree {
@@ -33,7 +36,8 @@ pub(super) enum Tree {
     Map(Vec<(Tree, Tree)>),
 }
 
-/// The MessagePack header of a map with one key, which begins a variant of [`Tree`] that has content.
+/// The MessagePack header of a map with one key, which begins a variant of [`Tree`] that has
+/// content.
 const VARIANT: u8 = 0x81;
 
 /// The header of a list of two, which begins an entry of [`Tree::Map`].

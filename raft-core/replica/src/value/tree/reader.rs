@@ -1,7 +1,8 @@
 //! Reads the tree form as a stream.
 //!
-//! A type may leave a part of its value unread, for example to replace what it cannot decode with a default. So the reader skips the rest
-//! of each value itself. No such type can hide a malformed stream, because that error persists.
+//! A type may leave a part of its value unread, for example to replace what it cannot decode with a
+//! default. So the reader skips the rest of each value itself. No such type can hide a malformed
+//! stream, because that error persists.
 
 use std::io::{self, Read};
 use std::marker::PhantomData;
@@ -17,7 +18,8 @@ use super::{PAIR, VARIANT};
 use crate::value::state::Input;
 use crate::value::{MAX_STATE_DEPTH, invalid};
 
-/// The deepest tree that can be written. Options count here too, and a walk allows four of them for each level.
+/// The deepest tree that can be written. Options count here too, and a walk allows four of them for
+/// each level.
 const MAX_DEPTH: usize = 5 * MAX_STATE_DEPTH + 2;
 
 /// How much memory a length in the stream can reserve before the data has arrived.
@@ -287,7 +289,8 @@ impl<'r, 'a> Items<'r, 'a> {
         }
     }
 
-    /// Moves to the next key, past the value of the previous one if the type has not asked for that.
+    /// Moves to the next key, past the value of the previous one if the type has not asked for
+    /// that.
     fn begin_entry(&mut self) -> Result<(), Error> {
         self.reader.skip_to(self.after + u64::from(self.left))?;
         match self.reader.token()? {

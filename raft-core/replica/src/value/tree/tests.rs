@@ -1,4 +1,5 @@
-//! The stream equals the derived encoding of a [`Tree`], which is how releases up to 0.1.5 write and read it.
+//! The stream equals the derived encoding of a [`Tree`], which is how releases up to 0.1.5 write
+//! and read it.
 
 use serde::{Deserialize, Deserializer};
 

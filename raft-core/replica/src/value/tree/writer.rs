@@ -1,7 +1,8 @@
 //! Writes the tree form as a stream.
 //!
-//! MessagePack puts the length of a list or map first, but serde does not know that of a flattened struct, and a type may state a wrong
-//! one. So each container is serialized twice: once to count its items without descending into them, and once to write them.
+//! MessagePack puts the length of a list or map first, but serde does not know that of a flattened
+//! struct, and a type may state a wrong one. So each container is serialized twice: once to count
+//! its items without descending into them, and once to write them.
 
 use std::fmt::Display;
 use std::io::{self, Write};

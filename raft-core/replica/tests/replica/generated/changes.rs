@@ -1,4 +1,5 @@
-//! Changes a schema in one place, and tells from the schema and the stored values what the checks must say.
+//! Changes a schema in one place, and tells from the schema and the stored values what the checks
+//! must say.
 
 use quickcheck::Gen;
 
@@ -108,7 +109,8 @@ impl Type {
         self.contains(|ty| ty.has_cache(None))
     }
 
-    /// Whether the checks may count a cache together with other values, as the documentation of `DROPPED` says.
+    /// Whether the checks may count a cache together with other values, as the documentation of
+    /// `DROPPED` says.
     pub(super) fn has_ambiguous_cache(&mut self, value: &Value) -> bool {
         let has_namesake = draw::FIELDS.into_iter().any(|name| {
             let has_field =
@@ -166,7 +168,8 @@ impl Value {
         })
     }
 
-    /// Whether it has more than zeros, empty values and the keys of maps. Letters may reappear in the name of a default variant.
+    /// Whether it has more than zeros, empty values and the keys of maps. Letters may reappear in
+    /// the name of a default variant.
     fn has_data(&self, counts_letters: bool) -> bool {
         let counts = |byte: u8| byte != 0 && (counts_letters || !byte.is_ascii_alphabetic());
         match self {
@@ -378,7 +381,8 @@ impl Change {
     }
 }
 
-/// Whether this step of the path enters a tuple whose other element is counted together with the end of the path.
+/// Whether this step of the path enters a tuple whose other element is counted together with the
+/// end of the path.
 fn is_in_mixed_tuple(old: &mut Type, path: &[Step], at: usize) -> bool {
     let Step::Element(own) = path[at] else {
         return false;

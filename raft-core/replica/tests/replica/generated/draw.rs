@@ -1,4 +1,5 @@
-//! Draws schemas and their values. Names come from short lists and also occur as data, because the checks can confuse them.
+//! Draws schemas and their values. Names come from short lists and also occur as data, because the
+//! checks can confuse them.
 
 use quickcheck::{Arbitrary, Gen};
 

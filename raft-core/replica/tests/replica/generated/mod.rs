@@ -1,7 +1,8 @@
-//! Checks for lost data with generated types. Each case has a schema, a value and one change of the schema.
+//! Checks for lost data with generated types. Each case has a schema, a value and one change of the
+//! schema.
 //!
-//! No correct change may be reported, and every loss must be. The only exceptions are those listed at `StateMachine::DROPPED`.
-//! A type must accept its own image without any exception.
+//! No correct change may be reported, and every loss must be. The only exceptions are those listed
+//! at `StateMachine::DROPPED`. A type must accept its own image without any exception.
 
 mod changes;
 mod draw;

@@ -1,4 +1,5 @@
-//! One Rust type that behaves like the derived code of any schema, so that a generated type costs no compile time.
+//! One Rust type that behaves like the derived code of any schema, so that a generated type costs
+//! no compile time.
 
 use std::cell::RefCell;
 use std::fmt;

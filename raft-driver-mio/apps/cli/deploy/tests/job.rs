@@ -1,4 +1,5 @@
-//! The program of `raft exec` in `faults.py`. All containers share one kernel and one file, so its lock shows any overlap.
+//! The program of `raft exec` in `faults.py`. All containers share one kernel and one file, so its
+//! lock shows any overlap.
 
 use std::io::Write;
 

@@ -1,5 +1,5 @@
-//! Follows the status of a node for a command that waits. A node accepts only so many watchers, and a health check or a transfer must work
-//! even then, so this falls back to polling.
+//! Follows the status of a node for a command that waits. A node accepts only so many watchers, and
+//! a health check or a transfer must work even then, so this falls back to polling.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

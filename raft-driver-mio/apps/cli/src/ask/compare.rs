@@ -19,9 +19,9 @@ const INCOMPLETE: u8 = 2;
 
 /// Compare the states of all members, and name those that differ
 ///
-/// Each member hashes its state after the same log entry, and writes pause only while an application's state is cloned for that.
-/// A member that differs from the majority refuses its clients, until a comparison finds it equal again.
-/// You can run this command on any member.
+/// Each member hashes its state after the same log entry, and writes pause only while an
+/// application's state is cloned for that. A member that differs from the majority refuses its
+/// clients, until a comparison finds it equal again. You can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -81,7 +81,8 @@ fn explain(error: AskError) -> Failure {
     }
 }
 
-/// A state that has spread from an outvoted member looks like that of a majority, so the member that differs may be the last correct one.
+/// A state that has spread from an outvoted member looks like that of a majority, so the member
+/// that differs may be the last correct one.
 fn doubts(comparison: &Comparison, reported: &[NodeId]) -> String {
     let doubtful = comparison
         .members

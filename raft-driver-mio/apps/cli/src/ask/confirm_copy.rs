@@ -8,11 +8,13 @@ use super::Target;
 
 /// Declare that this node's copied data directory is current
 ///
-/// A node whose data directory was copied stays out of elections until it has heard from every voter, or has caught up with a leader.
-/// This command ends that wait, also for later starts. It changes no data, and has no effect on a node that does not wait.
+/// A node whose data directory was copied stays out of elections until it has heard from every
+/// voter, or has caught up with a leader. This command ends that wait, also for later starts. It
+/// changes no data, and has no effect on a node that does not wait.
 ///
-/// Use it only if the original directory has not been used since it was copied, as after a move to another disk. The node cannot check
-/// that, and an older copy could elect a leader that lacks acknowledged writes.
+/// Use it only if the original directory has not been used since it was copied, as after a move to
+/// another disk. The node cannot check that, and an older copy could elect a leader that lacks
+/// acknowledged writes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:

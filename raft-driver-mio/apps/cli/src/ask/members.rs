@@ -26,9 +26,10 @@ const REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// Show the members, and how many failures the cluster tolerates
 ///
-/// ROLE is leader, voter, joining, or learner for a read replica. LAG is a number of log entries, which is rarely 0 under load. LAST CONTACT
-/// is when this node last heard from the member. The last line begins with healthy, degraded, unavailable, or unknown if this node cannot
-/// tell. It does not affect the exit status.
+/// ROLE is leader, voter, joining, or learner for a read replica. LAG is a number of log entries,
+/// which is rarely 0 under load. LAST CONTACT is when this node last heard from the member. The
+/// last line begins with healthy, degraded, unavailable, or unknown if this node cannot tell. It
+/// does not affect the exit status.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -52,15 +53,17 @@ pub(crate) struct MembersArgs {
 struct Change {
     #[command(flatten)]
     target: Target,
-    /// How long to wait for the change. To resume it after a timeout, repeat the command on any member
+    /// How long to wait for the change. To resume it after a timeout, repeat the command on any
+    /// member
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "1m")]
     timeout: Duration,
 }
 
 /// Add a node to the cluster
 ///
-/// The new node catches up as a learner, and then becomes a voter, unless you pass --learner. Start it with --auto or --join, before or
-/// after this command, and list the current members in its --peer option. You can run this command on any member.
+/// The new node catches up as a learner, and then becomes a voter, unless you pass --learner. Start
+/// it with --auto or --join, before or after this command, and list the current members in its
+/// --peer option. You can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -86,7 +89,8 @@ pub(crate) struct AddArgs {
 
 /// Make a read replica or an extra node a permanent voter
 ///
-/// The promotion waits until the node responds and has caught up. You can run this command on any member.
+/// The promotion waits until the node responds and has caught up. You can run this command on any
+/// member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -108,8 +112,9 @@ pub(crate) struct PromoteArgs {
 
 /// Remove a node from the cluster
 ///
-/// The removal waits until enough of the remaining members respond to elect a leader without the node. Stop the node afterwards. Its id can
-/// be added again with an empty data directory, or with its old one if it uses --auto. You can run this command on any member.
+/// The removal waits until enough of the remaining members respond to elect a leader without the
+/// node. Stop the node afterwards. Its id can be added again with an empty data directory, or with
+/// its old one if it uses --auto. You can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -131,8 +136,9 @@ pub(crate) struct RemoveArgs {
 
 /// Replace a node with a new one
 ///
-/// Adds the new node and then removes the old one, like raft add followed by raft remove. A read replica is replaced by a read replica. You
-/// can run this command on any member. A node with --auto that has only lost its disk needs no replacement: it rejoins by itself.
+/// Adds the new node and then removes the old one, like raft add followed by raft remove. A read
+/// replica is replaced by a read replica. You can run this command on any member. A node with
+/// --auto that has only lost its disk needs no replacement: it rejoins by itself.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status: as for raft add and raft remove
@@ -145,8 +151,9 @@ pub(crate) struct ReplaceArgs {
     /// Id of the node to remove
     #[arg(value_parser = parse_id)]
     old: u64,
-    /// An unused node id, and the address at which the other nodes reach the new one. If that node is a member already, for example
-    /// because an earlier command was interrupted, only the removal remains
+    /// An unused node id, and the address at which the other nodes reach the new one. If that node
+    /// is a member already, for example because an earlier command was interrupted, only the
+    /// removal remains
     #[arg(value_name = "NEW=HOST:PORT", value_parser = parse_peer)]
     new: Peer,
     #[command(flatten)]
@@ -223,8 +230,9 @@ impl From<ChangeError> for Failure {
 }
 
 impl Change {
-    /// Refuses an address at which a member responds that is not `involved` in the change, because the new node could never listen there.
-    /// The address of a member that is down may go to its successor.
+    /// Refuses an address at which a member responds that is not `involved` in the change, because
+    /// the new node could never listen there. The address of a member that is down may go to its
+    /// successor.
     fn check_address(
         &self,
         command: &str,
@@ -292,7 +300,8 @@ impl Change {
                 self.target
                     .print_error(command, format!("waiting: {latest}"));
             }
-            // The deadline is checked after the pause, so that a command that was suspended in it takes no late step.
+            // The deadline is checked after the pause, so that a command that was suspended in it
+            // takes no late step.
             polling.sleep();
             if deadline.is_some_and(|at| at <= Instant::now()) {
                 // The member knows what it waits for, but often not why.
@@ -307,8 +316,8 @@ impl Change {
     }
 }
 
-/// Takes one step, and returns whether that has completed a part of the plan. An added node is printed at once, because a removal may
-/// follow and fail.
+/// Takes one step, and returns whether that has completed a part of the plan. An added node is
+/// printed at once, because a removal may follow and fail.
 fn advance(state_dir: &Path, plan: &mut ChangePlan) -> Result<bool, Failure> {
     let request = Request::ContinueChange { plan: plan.clone() };
     match client::ask(state_dir, &request) {

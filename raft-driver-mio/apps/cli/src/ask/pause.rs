@@ -1,7 +1,7 @@
 //! `raft pause` and `raft resume`.
 //!
-//! A persistent pause is an empty file in the data directory. These commands create and delete it themselves,
-//! so that the node's event loop does not wait for the disk.
+//! A persistent pause is an empty file in the data directory. These commands create and delete it
+//! themselves, so that the node's event loop does not wait for the disk.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -15,8 +15,8 @@ use super::{Failure, NO, Target};
 
 /// Prevent this node from becoming the leader
 ///
-/// The node still votes. It stays paused until raft resume or, without --persist, until a restart. If it is already the leader, it remains
-/// so (see raft step-down).
+/// The node still votes. It stays paused until raft resume or, without --persist, until a restart.
+/// If it is already the leader, it remains so (see raft step-down).
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:

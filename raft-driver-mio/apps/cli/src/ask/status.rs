@@ -18,7 +18,8 @@ use super::{Failure, NO, NO_LEADER, Target, overview};
 use crate::hold::Hold;
 use crate::wording::Runner;
 
-/// The reasons for which healthy clusters drop datagrams too, for example during a restart or a membership change. Only JSON shows them.
+/// The reasons for which healthy clusters drop datagrams too, for example during a restart or a
+/// membership change. Only JSON shows them.
 const NORMAL_DROPS: [&str; 17] = [
     "busy",
     "connection_evicted",
@@ -73,7 +74,8 @@ Examples:
 pub(crate) struct Args {
     #[command(flatten)]
     target: Target,
-    /// Also request the status of the other nodes, and print the table and the verdict of raft members
+    /// Also request the status of the other nodes, and print the table and the verdict of raft
+    /// members
     #[arg(long)]
     all: bool,
     /// How long to wait for responses [default: 5s for this node, 1s for the others]
@@ -87,7 +89,8 @@ pub(crate) struct Args {
 const CHECK_TCP: &str =
     "check that each node accepts TCP at the address that the others have for it";
 
-/// The output of `--json`. It includes `ok`, like a response of the control socket, because scripts may test it.
+/// The output of `--json`. It includes `ok`, like a response of the control socket, because scripts
+/// may test it.
 #[derive(serde::Serialize)]
 struct JsonOutput<'a> {
     #[serde(flatten)]

@@ -1,7 +1,9 @@
-//! Collects the reports of all members through one node, for `raft status --all` and `raft members`.
+//! Collects the reports of all members through one node, for `raft status --all` and
+//! `raft members`.
 //!
-//! The reports are taken at different moments, so under load their commit indexes always differ. A member therefore counts as behind only
-//! if, for a whole second, it does not reach what the leader had committed at the beginning.
+//! The reports are taken at different moments, so under load their commit indexes always differ. A
+//! member therefore counts as behind only if, for a whole second, it does not reach what the leader
+//! had committed at the beginning.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -52,7 +54,8 @@ impl Survey {
                 client::ask_within(state_dir, &Request::AskPeers, own_timeout)?;
                 requested = Some(Instant::now());
             }
-            // Measure before fetching the status, so that any report at most this old arrived after the command started.
+            // Measure before fetching the status, so that any report at most this old arrived after
+            // the command started.
             let waited = began.elapsed();
             let mut status = client::status_within(state_dir, own_timeout)?;
             for peer in &mut status.peers {

@@ -19,8 +19,8 @@ use super::{Failure, NO, TIMED_OUT, Target};
 
 /// Transfer leadership from this node to another
 ///
-/// Waits until the other node is the leader. Under raft exec, the child process is stopped first, and the new leader starts its own
-/// immediately.
+/// Waits until the other node is the leader. Under raft exec, the child process is stopped first,
+/// and the new leader starts its own immediately.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -88,15 +88,16 @@ pub(crate) fn step_down(args: StepDownArgs) -> ExitCode {
     super::exit("step-down", result)
 }
 
-/// Requests a transfer, and waits until this node has stepped down or, with `await_successor`, until another node is leader. Returns the
-/// new leader and its term, if they are known.
+/// Requests a transfer, and waits until this node has stepped down or, with `await_successor`,
+/// until another node is leader. Returns the new leader and its term, if they are known.
 fn request_transfer(
     state_dir: &Path,
     to: Option<NodeId>,
     timeout: Duration,
     await_successor: bool,
 ) -> Result<Option<(NodeId, Term)>, Failure> {
-    // The leader learns of a pause only with its next heartbeat. Until then, it would stop its work for a successor that refuses.
+    // The leader learns of a pause only with its next heartbeat. Until then, it would stop its work
+    // for a successor that refuses.
     if client::status(state_dir)?.role == RoleKind::Leader {
         let paused = paused_successors(&Survey::take(state_dir, None)?.findings(), to);
         if !paused.is_empty() {
@@ -145,7 +146,8 @@ fn request_transfer(
     Err(Failure::new(error.to_owned(), TIMED_OUT))
 }
 
-/// The paused voters among the possible successors, unless another of those has reported that it may lead.
+/// The paused voters among the possible successors, unless another of those has reported that it
+/// may lead.
 fn paused_successors(survey: &verdict::Survey<'_>, to: Option<NodeId>) -> Vec<NodeId> {
     let is_candidate = |id: &NodeId| {
         let votes = survey.member(*id).is_none_or(|status| status.votes);
@@ -181,7 +183,8 @@ fn refusal(paused: &[NodeId], to: Option<NodeId>) -> String {
 mod tests {
     use super::*;
 
-    /// Node 1 leads. Each other node is able to lead (`+`), paused (`p`), unfit (`u`), a paused witness (`w`), or silent (`-`).
+    /// Node 1 leads. Each other node is able to lead (`+`), paused (`p`), unfit (`u`), a paused
+    /// witness (`w`), or silent (`-`).
     fn paused_among(others: &str, to: Option<u64>) -> Vec<u64> {
         let report = |state| verdict::Report {
             role: RoleKind::Follower,

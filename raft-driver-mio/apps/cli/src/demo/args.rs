@@ -2,8 +2,8 @@
 
 /// Repeatedly kill the leader of a local cluster while a client increments a counter
 ///
-/// Starts three member processes on this machine. Shows that no increment is lost, and how long each failover takes. All processes and
-/// files are removed afterwards.
+/// Starts three member processes on this machine. Shows that no increment is lost, and how long
+/// each failover takes. All processes and files are removed afterwards.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:

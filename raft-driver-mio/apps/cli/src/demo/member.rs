@@ -24,7 +24,8 @@ impl StateMachine for Count {
     }
 }
 
-/// Increments the counter once per line on standard input, and prints the count. When the demo exits, the pipe closes and this process exits too.
+/// Increments the counter once per line on standard input, and prints the count. When the demo
+/// exits, the pipe closes and this process exits too.
 pub(super) fn run(dir: &Path, numbers: &[String]) -> Result<()> {
     if let Err(error) = enable_fast_failover() {
         crate::output::print_error("demo", error);

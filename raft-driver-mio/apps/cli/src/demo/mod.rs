@@ -1,4 +1,5 @@
-//! `raft demo`: increments a replicated counter while killing leaders, and checks that no increment is lost.
+//! `raft demo`: increments a replicated counter while killing leaders, and checks that no increment
+//! is lost.
 
 mod args;
 mod member;
@@ -158,7 +159,8 @@ impl Demo {
         Ok(())
     }
 
-    /// Increments the counter for a while, and kills the leader. Returns the milliseconds until the next increment succeeded.
+    /// Increments the counter for a while, and kills the leader. Returns the milliseconds until the
+    /// next increment succeeded.
     fn kill_leader(&mut self) -> Result<u128> {
         let follower = (self.leader()? + 1) % self.members.len();
         for _ in 0..INCREMENTS_PER_KILL {

@@ -1,7 +1,8 @@
-//! Wakes the keeper at its deadline, even if SIGSTOP has suspended it. Nobody else could kill the child if the supervisor is suspended too.
+//! Wakes the keeper at its deadline, even if SIGSTOP has suspended it. Nobody else could kill the
+//! child if the supervisor is suspended too.
 //!
-//! Timers send SIGCONT at that deadline, and three more times within a second in case another SIGSTOP follows. A keeper without a child has
-//! a deadline every second.
+//! Timers send SIGCONT at that deadline, and three more times within a second in case another
+//! SIGSTOP follows. A keeper without a child has a deadline every second.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -16,8 +17,9 @@ use rustix::time::{
 use crate::sys::ResumeTimer;
 use crate::system_call::failed;
 
-/// How long after the deadline the keeper gets SIGCONT. The later signals are for a SIGSTOP that arrives before the keeper has finished its
-/// work. Each has a timer of its own, because a periodic timer stops repeating when SIGSTOP discards its pending signal.
+/// How long after the deadline the keeper gets SIGCONT. The later signals are for a SIGSTOP that
+/// arrives before the keeper has finished its work. Each has a timer of its own, because a periodic
+/// timer stops repeating when SIGSTOP discards its pending signal.
 const RESUME_DELAYS: [Duration; 4] = [
     Duration::ZERO,
     Duration::from_millis(10),

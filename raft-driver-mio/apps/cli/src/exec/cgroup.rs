@@ -1,4 +1,5 @@
-//! Reads the CPU quota of this process's control group, and how often it was exceeded, from cgroup v1 or v2.
+//! Reads the CPU quota of this process's control group, and how often it was exceeded, from cgroup
+//! v1 or v2.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -43,7 +44,8 @@ impl Quota {
     }
 }
 
-/// The limit of one group, in CPUs. Without a limit, the quota is `max` in version 2 and `-1` in version 1.
+/// The limit of one group, in CPUs. Without a limit, the quota is `max` in version 2 and `-1` in
+/// version 1.
 fn limit(dir: &Path) -> Option<f64> {
     let read = |name| fs::read_to_string(dir.join(name)).ok();
     let v1 = || Some(read("cpu.cfs_quota_us")? + &read("cpu.cfs_period_us")?);
@@ -58,7 +60,8 @@ fn limit(dir: &Path) -> Option<f64> {
 mod tests {
     use super::*;
 
-    /// Looks for a quota in a tree with these files. `$` in `mounts` stands for the root of the tree.
+    /// Looks for a quota in a tree with these files. `$` in `mounts` stands for the root of the
+    /// tree.
     fn find(
         cgroups: &str,
         mounts: &str,

@@ -1,4 +1,5 @@
-//! Finds and kills all descendants of this process, including those that have left their process group or session.
+//! Finds and kills all descendants of this process, including those that have left their process
+//! group or session.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -16,7 +17,8 @@ use crate::system_call::failed;
 /// The delay before retrying a failed read of /proc.
 const PROC_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// How often a kill with a deadline looks whether its processes have died, because `waitpid` has no timeout.
+/// How often a kill with a deadline looks whether its processes have died, because `waitpid` has no
+/// timeout.
 const REAP_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The position of the number of threads in /proc/PID/stat, among the fields after the name.
@@ -24,10 +26,12 @@ const THREAD_COUNT_FIELD: usize = 17;
 
 /// The descendants of this process, which adopts their orphans.
 pub(crate) struct Descendants {
-    /// The kernel's list of the main thread's children, including adopted orphans. It is opened at startup, because the process may be out
-    /// of file descriptors later. `None` if the kernel was built without CONFIG_PROC_CHILDREN.
+    /// The kernel's list of the main thread's children, including adopted orphans. It is opened at
+    /// startup, because the process may be out of file descriptors later. `None` if the kernel was
+    /// built without CONFIG_PROC_CHILDREN.
     main_thread: Option<File>,
-    /// Children that this process already had at startup. They are unrelated to CMD, and are not killed.
+    /// Children that this process already had at startup. They are unrelated to CMD, and are not
+    /// killed.
     spared: Vec<Pid>,
 }
 
@@ -36,7 +40,8 @@ impl Descendants {
     ///
     /// # Errors
     ///
-    /// Fails if /proc belongs to another PID namespace, because it then cannot list this process's children.
+    /// Fails if /proc belongs to another PID namespace, because it then cannot list this process's
+    /// children.
     pub(crate) fn adopt() -> io::Result<Descendants> {
         let me = getpid();
         let shown = fs::read_link("/proc/self").ok();
@@ -60,9 +65,11 @@ impl Descendants {
         Ok(descendants)
     }
 
-    /// Kills `group` and every descendant that is not spared, and returns once all of them are dead. Calls `ended` for each reaped child.
+    /// Kills `group` and every descendant that is not spared, and returns once all of them are
+    /// dead. Calls `ended` for each reaped child.
     ///
-    /// A descendant that left the group becomes a child of this process when its parent dies, and is killed then.
+    /// A descendant that left the group becomes a child of this process when its parent dies, and
+    /// is killed then.
     pub(crate) fn kill(&mut self, group: Option<Pid>, ended: impl FnMut(Pid, WaitStatus)) {
         self.kill_until(None, group, ended);
     }
@@ -103,7 +110,8 @@ impl Descendants {
                     }
                 }
                 Ok(_) if !self.spared.is_empty() => return true,
-                // There are children, but they cannot be listed right now, for example because too many files are open.
+                // There are children, but they cannot be listed right now, for example because too
+                // many files are open.
                 Ok(_) | Err(_) => std::thread::sleep(PROC_RETRY_DELAY),
             }
             if deadline.is_some_and(|at| at <= Instant::now()) {
@@ -124,7 +132,8 @@ impl Descendants {
             None => Vec::new(),
         });
         if children.is_empty() {
-            // The list can miss a child while another one exits, and omits children that other threads started.
+            // The list can miss a child while another one exits, and omits children that other
+            // threads started.
             return children_among_all().map(not_spared);
         }
         Ok(children)
@@ -169,8 +178,8 @@ fn all_processes() -> io::Result<Vec<Process>> {
 
 /// False also if the process has exited. The ancestor must adopt orphans.
 pub(super) fn descends_from(pid: Pid, ancestor: Pid) -> io::Result<bool> {
-    // If a parent exits while its line is followed, the line ends there. The next attempt then finds
-    // a shorter one, so a line is complete once two attempts agree.
+    // If a parent exits while its line is followed, the line ends there. The next attempt then
+    // finds a shorter one, so a line is complete once two attempts agree.
     let mut previous = Vec::new();
     loop {
         let mut line = vec![pid];
@@ -221,13 +230,14 @@ pub(super) fn process(pid: Pid) -> io::Result<Option<Process>> {
     let stat = match crate::input::file::read_proc(format!("/proc/{pid}/stat")) {
         Ok(stat) => stat,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        // With `hidepid=1` (systemd's ProtectProc=noaccess), /proc lists other users' processes but denies access to them. Skipping those
-        // is safe, because children run as the same user.
+        // With `hidepid=1` (systemd's ProtectProc=noaccess), /proc lists other users' processes but
+        // denies access to them. Skipping those is safe, because children run as the same user.
         Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(None),
         Err(error) if Errno::from_io_error(&error) == Some(Errno::SRCH) => return Ok(None),
         Err(error) => return Err(error),
     };
-    // The name is in parentheses, and may contain any character. The state, the parent and the group follow it.
+    // The name is in parentheses, and may contain any character. The state, the parent and the
+    // group follow it.
     let (_, after_name) = stat.rsplit_once(')').unwrap_or_default();
     let mut fields = after_name.split_whitespace().skip(1).map(parse);
     let parent = fields.next().flatten();

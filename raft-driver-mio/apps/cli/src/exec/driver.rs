@@ -1,4 +1,5 @@
-//! Connects the [`Supervisor`] to the clock, the node, the keeper and the signals. It decides nothing about the child.
+//! Connects the [`Supervisor`] to the clock, the node, the keeper and the signals. It decides
+//! nothing about the child.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -145,7 +146,8 @@ impl Driver {
     fn observe(&self) -> Observation {
         let status = self.handle.latest();
         let permit = self.handle.permit();
-        // Read the clock first, so that a pause of this thread cannot make a renewed lease look expired.
+        // Read the clock first, so that a pause of this thread cannot make a renewed lease look
+        // expired.
         let now = Instant::now();
         let lease = self.handle.wait_lease(None, Duration::ZERO);
         let active = self.handle.active().map(|(term, _)| term);
@@ -236,7 +238,8 @@ impl Driver {
             Action::ShutDown => self.handle.shutdown(Work::Ended),
             Action::Finish(status) => return Break(self.finish(status)),
             Action::Abort(status) => {
-                // A suspended keeper would not notice the exit, and its death would leave the processes outside the child's group running.
+                // A suspended keeper would not notice the exit, and its death would leave the
+                // processes outside the child's group running.
                 let _ = self.kill_orphans(None, KILL_TIME);
                 return Break(Ok(status));
             }

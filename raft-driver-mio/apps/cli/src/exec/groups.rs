@@ -21,7 +21,8 @@ use crate::sys::process_group;
 use crate::system_call::failed;
 use crate::tripwire::Tripwire;
 
-/// Most groups begin with the child, so the time between two searches grows from this after a start.
+/// Most groups begin with the child, so the time between two searches grows from this after a
+/// start.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
 /// A group is armed within a second, even if one search misses it.
 const MAX_INTERVAL: Duration = Duration::from_millis(450);

@@ -1,8 +1,11 @@
-//! The keeper is the process between the supervisor and the child. It kills the child when the lease expires or the supervisor exits.
+//! The keeper is the process between the supervisor and the child. It kills the child when the
+//! lease expires or the supervisor exits.
 //!
-//! The supervisor sends it the lease's expiry as a reading of CLOCK_BOOTTIME, which includes time spent suspended, and the keeper sets a
-//! timer. It uses neither disk nor network, so the child is killed on time even if the supervisor hangs. The kernel covers the keeper's own
-//! failures: the [`Alarm`] resumes it if it is suspended, and the [`Tripwire`] kills the child's process [`groups`] if it dies.
+//! The supervisor sends it the lease's expiry as a reading of CLOCK_BOOTTIME, which includes time
+//! spent suspended, and the keeper sets a timer. It uses neither disk nor network, so the child is
+//! killed on time even if the supervisor hangs. The kernel covers the keeper's own failures: the
+//! [`Alarm`] resumes it if it is suspended, and the [`Tripwire`] kills the child's process
+//! [`groups`] if it dies.
 //!
 //! After the supervisor's exit and the child's death, it sends the [prepared transfer](transfer).
 
@@ -85,7 +88,8 @@ struct Keeper {
 struct ChildProcess {
     term: u64,
     pid: Pid,
-    /// The process group that the child leads. `None` once it is empty, because another process may then get its id.
+    /// The process group that the child leads. `None` once it is empty, because another process may
+    /// then get its id.
     group: Option<Pid>,
     _tripwire: Tripwire,
     /// The standard input of the shim, while that waits to execute the command.
@@ -112,8 +116,9 @@ impl Keeper {
             .map_err(failed("ioctl(FIONBIO)", WATCH))?;
         signal_hook::low_level::pipe::register(SIGCHLD, sender)
             .map_err(failed("sigaction", WATCH))?;
-        // A signal sent to all processes of a service must not terminate the keeper before the child. Install handlers instead of ignoring
-        // the signals, because the child would inherit that.
+        // A signal sent to all processes of a service must not terminate the keeper before the
+        // child. Install handlers instead of ignoring the signals, because the child would inherit
+        // that.
         for signal in [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2] {
             signal_hook::flag::register(signal, Arc::<AtomicBool>::default())
                 .map_err(failed("sigaction", "handle signals"))?;
@@ -223,7 +228,8 @@ impl Keeper {
                     program.ask_to_exit(signal);
                 }
             }
-            // A late order for a child that has already exited. The supervisor is about to receive that notice.
+            // A late order for a child that has already exited. The supervisor is about to receive
+            // that notice.
             (Order::Start(_) | Order::Extend { .. }, _)
             | (Order::GiveUp | Order::Signal { .. } | Order::Stop { .. }, None) => {}
         }
@@ -279,7 +285,8 @@ impl Keeper {
         Ok((child, tripwire))
     }
 
-    /// Reaps exited processes, and records the child's exit status. Returns whether any descendant is left.
+    /// Reaps exited processes, and records the child's exit status. Returns whether any descendant
+    /// is left.
     fn reap(&mut self) -> bool {
         let mut buffer = [0; 64];
         while self
@@ -291,13 +298,15 @@ impl Keeper {
             match (wait(WaitOptions::NOHANG), &mut self.program) {
                 (Ok(Some((child, status))), Some(program)) => program.reaped(child, status),
                 (Ok(Some(_)), None) => {}
-                // This process adopts all orphans, so it has a child for as long as it has a descendant.
+                // This process adopts all orphans, so it has a child for as long as it has a
+                // descendant.
                 (result, _) => return !matches!(result, Err(Errno::CHILD)),
             }
         }
     }
 
-    /// Kills the child once its deadline has passed. If it has exited by itself, kills any processes that it left behind.
+    /// Kills the child once its deadline has passed. If it has exited by itself, kills any
+    /// processes that it left behind.
     fn enforce(&mut self, has_descendants: bool) {
         let Some(program) = &mut self.program else {
             return;
@@ -313,7 +322,8 @@ impl Keeper {
                 .take_if(|pid| test_kill_process_group(*pid) == Err(Errno::SRCH));
         }
         let is_over = match program.kill_at {
-            // A start script dies of the stop signal at once, while the program that it started is still saving its work.
+            // A start script dies of the stop signal at once, while the program that it started is
+            // still saving its work.
             Some(at) => at <= now || !has_descendants,
             None => program.status.is_some(),
         };
@@ -336,7 +346,8 @@ impl Keeper {
         let deadline = std::time::Instant::now() + KILL_TIME;
         let reaped = |child, status| program.reaped(child, status);
         if !self.descendants.kill_until(Some(deadline), group, reaped) {
-            // Otherwise the supervisor would take the child for running for as long as any process lives.
+            // Otherwise the supervisor would take the child for running for as long as any process
+            // lives.
             notify(&self.supervisor, &Notice::Survived(program.end()));
             let reaped = |child, status| program.reaped(child, status);
             self.descendants.kill(None, reaped);
@@ -346,7 +357,8 @@ impl Keeper {
 }
 
 fn notify(mut supervisor: &UnixStream, notice: &Notice) {
-    // Notices are few and short, so they fit into the socket's buffer. If the supervisor is gone, the next read detects that.
+    // Notices are few and short, so they fit into the socket's buffer. If the supervisor is gone,
+    // the next read detects that.
     let _ = supervisor.write_all(&line(notice));
 }
 
@@ -394,7 +406,8 @@ impl ChildProcess {
     }
 
     fn ask_to_exit(&mut self, signal: i32) {
-        // The lease may end during an orderly stop, and many programs take a repeated signal as the order to exit at once.
+        // The lease may end during an orderly stop, and many programs take a repeated signal as the
+        // order to exit at once.
         if self
             .stopping
             .as_ref()

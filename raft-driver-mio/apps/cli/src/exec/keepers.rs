@@ -67,7 +67,8 @@ impl Keepers {
         self.current.as_ref().map(Keeper::pid)
     }
 
-    /// Whether the keeper with this number is the current one. What an earlier one still reports is out of date.
+    /// Whether the keeper with this number is the current one. What an earlier one still reports is
+    /// out of date.
     pub(super) fn is_current(&self, number: u64) -> bool {
         number == self.number && self.current.is_some()
     }
@@ -89,7 +90,8 @@ impl Keepers {
         self.current.iter_mut().for_each(Keeper::kill);
     }
 
-    /// Kills the keeper, `group`, and all other descendants of this process. The error lists the pids that are left after `patience`.
+    /// Kills the keeper, `group`, and all other descendants of this process. The error lists the
+    /// pids that are left after `patience`.
     pub(super) fn kill_orphans(
         &mut self,
         group: Option<u32>,

@@ -25,25 +25,29 @@ pub(crate) const CURRENT_EXE: &str = "/proc/self/exe";
 /// The system calls that start it, for error messages.
 pub(crate) const SPAWN: &str = "clone or execve(/proc/self/exe)";
 
-/// The service manager would take a child's messages for the node's, such as the STOPPING of one that has lost its lease.
+/// The service manager would take a child's messages for the node's, such as the STOPPING of one
+/// that has lost its lease.
 const SYSTEMD_VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"];
 
 /// How long a keeper may take to exit after its connection is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A running keeper. Dropping it closes the connection, which makes the keeper kill the child and exit.
+/// A running keeper. Dropping it closes the connection, which makes the keeper kill the child and
+/// exit.
 #[derive(Debug)]
 pub(crate) struct Keeper {
     process: Child,
     link: Link,
 }
 
-/// Sends orders to a keeper. If the keeper reads too slowly, the link is closed, which terminates the child.
+/// Sends orders to a keeper. If the keeper reads too slowly, the link is closed, which terminates
+/// the child.
 #[derive(Clone, Debug)]
 pub(crate) struct Link(Arc<UnixStream>);
 
 impl Keeper {
-    /// Starts a keeper for `command`. A separate thread calls `on_notice` with each notice, and with `None` when the connection closes.
+    /// Starts a keeper for `command`. A separate thread calls `on_notice` with each notice, and
+    /// with `None` when the connection closes.
     pub(crate) fn start(
         command: &[OsString],
         grace: Duration,
@@ -92,7 +96,8 @@ impl Keeper {
         self.link.clone()
     }
 
-    /// Kills the keeper, even if it is stopped. The kernel then kills the child's group, and other descendants become orphans.
+    /// Kills the keeper, even if it is stopped. The kernel then kills the child's group, and other
+    /// descendants become orphans.
     pub(crate) fn kill(&mut self) {
         // This fails if the keeper has already exited.
         let _ = self.process.kill();

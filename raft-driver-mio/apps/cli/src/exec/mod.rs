@@ -1,10 +1,14 @@
-//! `raft exec` runs a command, called the child, on one host of the cluster at a time. The child must be dead before another node can start
-//! its own, even if any of the processes involved is killed or stopped.
+//! `raft exec` runs a command, called the child, on one host of the cluster at a time. The child
+//! must be dead before another node can start its own, even if any of the processes involved is
+//! killed or stopped.
 //!
-//! - The *supervisor* (this process) is a member of the cluster. Its decisions are in [`supervisor`], and its I/O in [`driver`].
-//! - The *keeper* is the child's parent. It knows when the lease expires, and kills the child and all its descendants then, or when the
-//!   supervisor exits. In the latter case, it then sends the supervisor's [prepared transfer](transfer).
-//! - The *shim* waits until the kernel would kill it with the keeper, and then executes the command, becoming the child.
+//! - The *supervisor* (this process) is a member of the cluster. Its decisions are in
+//!   [`supervisor`], and its I/O in [`driver`].
+//! - The *keeper* is the child's parent. It knows when the lease expires, and kills the child and
+//!   all its descendants then, or when the supervisor exits. In the latter case, it then sends the
+//!   supervisor's [prepared transfer](transfer).
+//! - The *shim* waits until the kernel would kill it with the keeper, and then executes the
+//!   command, becoming the child.
 
 mod alarm;
 mod cgroup;
@@ -52,8 +56,9 @@ pub(crate) use shim::{Args as ProgramArgs, run as become_program};
 
 /// Run a command on one host of the cluster at a time
 ///
-/// This process is a cluster member, like raft node. It runs CMD as a child process only while it is the leader and holds the lease. CMD
-/// runs in its own process group, without a shell or standard input. It must stay in the foreground: when it exits by itself, any processes that it
+/// This process is a cluster member, like raft node. It runs CMD as a child process only while it
+/// is the leader and holds the lease. CMD runs in its own process group, without a shell or
+/// standard input. It must stay in the foreground: when it exits by itself, any processes that it
 /// left behind are killed. Requires Linux.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

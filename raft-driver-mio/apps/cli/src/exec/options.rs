@@ -9,7 +9,8 @@ use super::signals::{self, List};
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ChildOptions {
-    /// Time between --stop-signal and SIGKILL during a leadership transfer or shutdown, or after failed health checks
+    /// Time between --stop-signal and SIGKILL during a leadership transfer or shutdown, or after
+    /// failed health checks
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_STOP_TIMEOUT", default_value = "10s")]
     pub(crate) stop_timeout: Duration,
     /// Signal that asks CMD to exit. One of TERM, INT, HUP, QUIT, USR1, USR2 and WINCH
@@ -30,12 +31,13 @@ pub(crate) struct ChildOptions {
     /// Time between SIGTERM and SIGKILL when the lease is lost. Requires a longer --kill-delay
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_GRACE", default_value = "0s")]
     pub(crate) grace: Duration,
-    /// Run CMD only once, and then exit with its status, or with 75 if it was stopped because leadership was lost or transferred. By
-    /// default, the member stays in the cluster and restarts CMD
+    /// Run CMD only once, and then exit with its status, or with 75 if it was stopped because
+    /// leadership was lost or transferred. By default, the member stays in the cluster and restarts
+    /// CMD
     #[arg(long, env = "RAFT_ONCE")]
     pub(crate) once: bool,
-    /// Let CMD and --health-cmd use sudo and other setuid programs, although this process lacks CAP_KILL. It cannot kill what they run as
-    /// another user, so that must be brief
+    /// Let CMD and --health-cmd use sudo and other setuid programs, although this process lacks
+    /// CAP_KILL. It cannot kill what they run as another user, so that must be brief
     #[arg(long, env = "RAFT_ALLOW_NEW_PRIVILEGES")]
     pub(crate) allow_new_privileges: bool,
     #[command(flatten)]

@@ -1,8 +1,11 @@
-//! Reports a descendant of the child that this user may not signal, before a lost lease leaves it running beside the next instance.
+//! Reports a descendant of the child that this user may not signal, before a lost lease leaves it
+//! running beside the next instance.
 //!
-//! Only `--allow-new-privileges` makes one possible. That option is for a brief command such as `sudo ip address add`, so the report begins
-//! only when two searches in a row find the same process. It lasts until a search finds none, so that a server which replaces its workers
-//! does not interrupt it. A search reads all of /proc, so it has its own thread, and becomes rarer while it finds nothing.
+//! Only `--allow-new-privileges` makes one possible. That option is for a brief command such as
+//! `sudo ip address add`, so the report begins only when two searches in a row find the same
+//! process. It lasts until a search finds none, so that a server which replaces its workers does
+//! not interrupt it. A search reads all of /proc, so it has its own thread, and becomes rarer while
+//! it finds nothing.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
@@ -19,7 +22,8 @@ use super::descendants;
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Watches the descendants of `keeper` until the result is dropped, and warns at most once. `None` if no thread can be started.
+/// Watches the descendants of `keeper` until the result is dropped, and warns at most once. `None`
+/// if no thread can be started.
 pub(super) fn watch(handle: &Handle, keeper: Pid) -> Option<Sender<()>> {
     let (guard, dropped) = channel();
     let node = handle.id().0;
@@ -53,7 +57,8 @@ pub(super) fn watch(handle: &Handle, keeper: Pid) -> Option<Sender<()>> {
     thread.spawn(search).ok().map(|_| guard)
 }
 
-/// The `known` processes count even if they have outlived the keeper, and so are no longer its descendants.
+/// The `known` processes count even if they have outlived the keeper, and so are no longer its
+/// descendants.
 fn unkillable(keeper: Pid, known: &[Pid]) -> Vec<Pid> {
     let mut all = descendants::of(keeper).unwrap_or_default();
     all.retain(|process| !known.contains(&process.pid));

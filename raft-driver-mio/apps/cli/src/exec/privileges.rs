@@ -1,4 +1,5 @@
-//! Keeps the child from becoming a user that this process may not kill. It would run beside the next instance after a lost lease.
+//! Keeps the child from becoming a user that this process may not kill. It would run beside the
+//! next instance after a lost lease.
 
 use rustix::thread::{CapabilitySet, capabilities, no_new_privs};
 
@@ -13,11 +14,13 @@ pub(super) const HINT: &str = "if the child or its health check needs sudo or an
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Privileges {
-    /// This process may kill every user's processes, or has `no_new_privs` itself, which the child inherits.
+    /// This process may kill every user's processes, or has `no_new_privs` itself, which the child
+    /// inherits.
     Harmless,
     /// The shim sets `no_new_privs`.
     Restricted,
-    /// The operator allows a change of the user, so [one that lasts is reported](super::permissions).
+    /// The operator allows a change of the user, so [one that lasts is
+    /// reported](super::permissions).
     Watched,
 }
 
@@ -51,7 +54,8 @@ impl Privileges {
     }
 }
 
-/// `None` if nothing could stop the child: `no_new_privs` does not take away a capability that it inherits.
+/// `None` if nothing could stop the child: `no_new_privs` does not take away a capability that it
+/// inherits.
 fn choose(rights: Rights, are_allowed: bool) -> Option<Privileges> {
     match rights {
         _ if rights.can_kill => Some(Privileges::Harmless),

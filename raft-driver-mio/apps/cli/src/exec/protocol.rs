@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::options::Recipients;
 
-/// A process that is still there this long after SIGKILL is reported. The kill is then repeated at the same interval.
+/// A process that is still there this long after SIGKILL is reported. The kill is then repeated at
+/// the same interval.
 pub(crate) const KILL_TIME: Duration = Duration::from_secs(1);
 
 /// From the supervisor. Points in time are readings of CLOCK_BOOTTIME, in nanoseconds.
@@ -25,7 +26,8 @@ pub(crate) enum Order {
     Signal {
         signal: i32,
     },
-    /// Stop the child and its descendants: send this signal, and SIGKILL after `timeout` nanoseconds.
+    /// Stop the child and its descendants: send this signal, and SIGKILL after `timeout`
+    /// nanoseconds.
     Stop {
         signal: i32,
         timeout: u64,
@@ -55,11 +57,13 @@ pub(crate) struct Start {
 pub(crate) enum Notice {
     /// The child is running, as the leader of its own process group.
     Started { pid: i32 },
-    /// The child is about to be signalled, because its lease has ended here. The supervisor may have renewed it too late to notice that.
+    /// The child is about to be signalled, because its lease has ended here. The supervisor may
+    /// have renewed it too late to notice that.
     LeaseOver,
     /// The timeout of [`Order::Stop`] has passed, so the remaining processes are killed.
     StopCutShort,
-    /// A process has outlived its kill by [`KILL_TIME`]. The keeper reads no orders until all are dead, and then reports that.
+    /// A process has outlived its kill by [`KILL_TIME`]. The keeper reads no orders until all are
+    /// dead, and then reports that.
     Survived(End),
     /// The child and all its descendants are dead, or were never started.
     Ended(End),

@@ -1,5 +1,5 @@
-//! The shim arranges to be killed when its parent dies, waits until the keeper has armed its [tripwire](crate::tripwire), and then executes
-//! the command.
+//! The shim arranges to be killed when its parent dies, waits until the keeper has armed its
+//! [tripwire](crate::tripwire), and then executes the command.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;

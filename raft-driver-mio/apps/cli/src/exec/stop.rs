@@ -18,7 +18,8 @@ use super::descendants::{self, Descendants};
 use super::options::Recipients;
 use crate::sys::process_group;
 
-/// The kernel does not notify a process when it adopts an orphan, so the keeper looks for orphans this often during a stop.
+/// The kernel does not notify a process when it adopts an orphan, so the keeper looks for orphans
+/// this often during a stop.
 const ORPHAN_INTERVAL: Duration = Duration::from_millis(20);
 
 const STDIN: u8 = 0;
@@ -36,7 +37,8 @@ pub(super) struct Stopping {
     /// The orphans that the previous search has found. They are signalled only at the next one, so
     /// that a logger can write the last lines of the program that has just exited.
     found: Vec<Pid>,
-    /// Dropped with this stop, which tells a late thread not to signal the processes of the next run.
+    /// Dropped with this stop, which tells a late thread not to signal the processes of the next
+    /// run.
     is_current: Arc<()>,
 }
 
@@ -60,7 +62,8 @@ impl Stopping {
         match recipients {
             Recipients::Main => ask(signal, None, child.as_slice()),
             Recipients::Group => ask(signal, group, &[]),
-            // The search comes before the first signal, so that the processes which a signal handler starts are left alone.
+            // The search comes before the first signal, so that the processes which a signal
+            // handler starts are left alone.
             Recipients::All => {}
         }
         let stop = Arc::downgrade(&stopping.is_current);

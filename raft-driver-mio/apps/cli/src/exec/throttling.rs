@@ -1,9 +1,11 @@
 //! Keeps a busy child from costing its own lease in a container with a CPU quota.
 //!
-//! The child shares the quota with the supervisor and the keeper. Once it is used up, the kernel suspends all of them until the next
-//! period, in which they compete again. With many busy threads in the child, the supervisor misses enough periods to lose the lease.
+//! The child shares the quota with the supervisor and the keeper. Once it is used up, the kernel
+//! suspends all of them until the next period, in which they compete again. With many busy threads
+//! in the child, the supervisor misses enough periods to lose the lease.
 //!
-//! A lease cannot be stretched, so the child is made to yield instead. Where that is not enough, a warning names the cause.
+//! A lease cannot be stretched, so the child is made to yield instead. Where that is not enough, a
+//! warning names the cause.
 //!
 //! | quota | the child runs | because |
 //! |---|---|---|
@@ -25,26 +27,30 @@ use super::cgroup::Quota;
 /// The lowest priority.
 const CHILD_NICENESS: i32 = 19;
 
-/// Throttling explains a lost lease if it happened within one or two such intervals before. They are counted in election timeouts.
+/// Throttling explains a lost lease if it happened within one or two such intervals before. They
+/// are counted in election timeouts.
 const SAMPLE_TIMEOUTS: u32 = 2;
 
-/// Whether the child gets a lower priority. Under a quota that other services share, it would yield to them too.
+/// Whether the child gets a lower priority. Under a quota that other services share, it would yield
+/// to them too.
 fn lowers_priority(quota: &Quota) -> bool {
     quota.is_own
 }
 
-/// Whether the child is bound to one CPU. It then burns the quota more slowly, and the supervisor finds another CPU free. With a larger
-/// quota, that would cost the child throughput.
+/// Whether the child is bound to one CPU. It then burns the quota more slowly, and the supervisor
+/// finds another CPU free. With a larger quota, that would cost the child throughput.
 fn binds_to_one_cpu(quota: &Quota) -> bool {
     quota.cpus <= 1.0
 }
 
-/// Restricts the calling thread, which is about to become the child. Errors are ignored, because safety does not depend on this.
+/// Restricts the calling thread, which is about to become the child. Errors are ignored, because
+/// safety does not depend on this.
 pub(super) fn restrict(quota: &Quota) {
     if lowers_priority(quota) {
         let _ = setpriority_process(None, CHILD_NICENESS);
     }
-    // Stay on the CPU that the kernel has chosen, so that the containers of a host do not all take the same one.
+    // Stay on the CPU that the kernel has chosen, so that the containers of a host do not all take
+    // the same one.
     let cpu = sched_getcpu();
     if binds_to_one_cpu(quota) && cpu < CpuSet::MAX_CPU {
         let mut cpus = CpuSet::new();
@@ -53,7 +59,8 @@ pub(super) fn restrict(quota: &Quota) {
     }
 }
 
-/// Finds out whether the quota explains a lost lease. It reads files, so it has its own thread, which cannot delay the supervisor.
+/// Finds out whether the quota explains a lost lease. It reads files, so it has its own thread,
+/// which cannot delay the supervisor.
 pub(super) struct Monitor(SyncSender<()>);
 
 impl Monitor {

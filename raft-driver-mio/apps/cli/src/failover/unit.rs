@@ -1,9 +1,11 @@
-//! `raft send-transfer`, the `ExecStopPost=` step that sends the prepared transfer of a systemd unit.
+//! `raft send-transfer`, the `ExecStopPost=` step that sends the prepared transfer of a systemd
+//! unit.
 //!
-//! That step also runs after a failed start, perhaps beside a live node with the same data directory.
-//! So the file's name has the id of the unit's invocation, and the namespace and pid of its main process. The step
-//! sends only the file of its own invocation, and only when the kernel shows that this process has
-//! exited and that no other is left in the unit. What `KillMode=` promises is no proof.
+//! That step also runs after a failed start, perhaps beside a live node with the same data
+//! directory. So the file's name has the id of the unit's invocation, and the namespace and pid of
+//! its main process. The step sends only the file of its own invocation, and only when the kernel
+//! shows that this process has exited and that no other is left in the unit. What `KillMode=`
+//! promises is no proof.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};

@@ -1,4 +1,5 @@
-//! The process of a hook. Only Linux has a tripwire, so on other systems a hook can outlive its node.
+//! The process of a hook. Only Linux has a tripwire, so on other systems a hook can outlive its
+//! node.
 
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
@@ -26,12 +27,13 @@ const INHERITED: [&str; 10] = [
     "TMPDIR",
     "XDG_RUNTIME_DIR",
 ];
-/// The interval at which a running hook is polled. Its thread must also notice a timeout or a change of the leadership, so it cannot block
-/// on the process. Starting a script takes about as long.
+/// The interval at which a running hook is polled. Its thread must also notice a timeout or a
+/// change of the leadership, so it cannot block on the process. Starting a script takes about as
+/// long.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long to wait for a killed hook. SIGKILL cannot end a process that is blocked on a device, and
-/// does not reach one of another user.
+/// How long to wait for a killed hook. SIGKILL cannot end a process that is blocked on a device,
+/// and does not reach one of another user.
 const KILL_TIME: Duration = Duration::from_secs(1);
 
 pub(super) struct Process {
@@ -99,7 +101,8 @@ impl Group for Process {
         if let Some(mut stdin) = self.child.stdin.take() {
             #[cfg(target_os = "linux")]
             tripwire::release(&mut stdin);
-            // The line fits into the pipe's buffer, so this does not block if the hook never reads it.
+            // The line fits into the pipe's buffer, so this does not block if the hook never reads
+            // it.
             let _ = stdin.write_all(self.input.as_bytes());
         }
     }
@@ -115,7 +118,8 @@ impl Group for Process {
     }
 
     fn kill(&mut self) {
-        // The id cannot be reused while the group has a process, and the hook was reaped at most a moment ago.
+        // The id cannot be reused while the group has a process, and the hook was reaped at most a
+        // moment ago.
         let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
         let deadline = Instant::now() + KILL_TIME;
         while self.is_alive() && Instant::now() < deadline {

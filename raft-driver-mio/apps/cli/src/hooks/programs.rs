@@ -17,7 +17,8 @@ pub(crate) struct HookOptions {
     /// Executable to run when this node becomes the leader and holds the lease
     #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_ON_LEADER")]
     on_leader: Option<PathBuf>,
-    /// Executable to run at startup, and whenever this node stops being the leader or loses the lease
+    /// Executable to run at startup, and whenever this node stops being the leader or loses the
+    /// lease
     #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_ON_FOLLOWER")]
     pub(super) on_follower: Option<PathBuf>,
     /// Executable to run when the leader changes or is lost

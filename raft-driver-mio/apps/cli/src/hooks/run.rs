@@ -1,7 +1,8 @@
 //! Runs one hook.
 //!
-//! A hook that outlived its node would overlap with the hooks of the restarted one, and could undo their work. So a running hook dies with
-//! the node. What it has started is left alone once it has exited, because that may be the service itself.
+//! A hook that outlived its node would overlap with the hooks of the restarted one, and could undo
+//! their work. So a running hook dies with the node. What it has started is left alone once it has
+//! exited, because that may be the service itself.
 
 use std::io;
 use std::process::ExitStatus;
@@ -37,7 +38,8 @@ pub(super) fn run(
     reason_to_kill: impl FnMut() -> Option<Outcome>,
 ) -> Outcome {
     let code = wait(group, reason_to_kill).and_then(|status| {
-        // A hook that was killed has not finished, so its workers would overlap with the next attempt.
+        // A hook that was killed has not finished, so its workers would overlap with the next
+        // attempt.
         status
             .code()
             .ok_or_else(|| Outcome::Failed(format!("it was killed by a signal: {status}")))

@@ -1,4 +1,5 @@
-//! Runs a hook against a model of the kernel, in every order of the node's death, the hook's exit, a reason to kill it, and a failed call.
+//! Runs a hook against a model of the kernel, in every order of the node's death, the hook's exit,
+//! a reason to kill it, and a failed call.
 
 use std::cell::Cell;
 use std::io;

@@ -1,6 +1,7 @@
 //! The shim executes a hook once the node has armed its [tripwire](crate::tripwire).
 //!
-//! The node could do without it by forking, but copying the page tables of a large store would stall it.
+//! The node could do without it by forking, but copying the page tables of a large store would
+//! stall it.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;

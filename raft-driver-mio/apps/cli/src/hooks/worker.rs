@@ -1,7 +1,8 @@
 //! Runs the hooks one at a time, based on the node's latest state.
 //!
-//! Every run of `--on-leader`, even a failed one, is followed by a successful `--on-follower` before the node campaigns again or reports
-//! its work as stopped. While a killed hook is still alive, no other one runs, and the node does not campaign.
+//! Every run of `--on-leader`, even a failed one, is followed by a successful `--on-follower`
+//! before the node campaigns again or reports its work as stopped. While a killed hook is still
+//! alive, no other one runs, and the node does not campaign.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -77,7 +78,8 @@ struct Worker {
     hold: Option<Hold>,
     /// A hook that has outlived its kill.
     survivor: Option<Process>,
-    /// Whether this process has started `--on-leader` since the last successful `--on-follower`. That work is stopped even during a hold.
+    /// Whether this process has started `--on-leader` since the last successful `--on-follower`.
+    /// That work is stopped even during a hold.
     has_started_work: bool,
     /// Whether the node may campaign.
     fit: bool,
@@ -158,7 +160,8 @@ impl Worker {
                 State::Unclean if may_clean || ending => {
                     self.clean(&status);
                     if self.state == State::Unclean && ending {
-                        // Stop as if crashed. After a graceful shutdown, the successor would start its work immediately.
+                        // Stop as if crashed. After a graceful shutdown, the successor would start
+                        // its work immediately.
                         self.handle.abort();
                         return false;
                     }
@@ -198,8 +201,8 @@ impl Worker {
     /// Lets the node give up its leadership and stop without any hook, and waits for a moment. It
     /// breaks with the result of [`Hooks::join`].
     ///
-    /// A leader whose `--on-leader` has succeeded stays, if `--on-change` is what hangs. Its work is
-    /// running and cannot be stopped now, so a successor would only add a second instance.
+    /// A leader whose `--on-leader` has succeeded stays, if `--on-change` is what hangs. Its work
+    /// is running and cannot be stopped now, so a successor would only add a second instance.
     fn beside_survivor(&mut self, status: &Status) -> ControlFlow<bool> {
         self.follow_leadership(status);
         let is_leading = matches!(self.state, State::Leading(_));
@@ -250,7 +253,8 @@ impl Worker {
         (free && leadership.confirmed && term == leadership.term).then_some(term)
     }
 
-    /// Lets the node lead, stop and transfer its leadership without any hook, and waits for a change.
+    /// Lets the node lead, stop and transfer its leadership without any hook, and waits for a
+    /// change.
     fn while_held(&mut self, status: &Status) {
         self.handle.set_idle(true);
         self.set_fit(true);
@@ -284,7 +288,8 @@ impl Worker {
         }
     }
 
-    /// What to report to the successor. Jobs that checked `raft is-leader` are stopped only if there is an `--on-follower` hook.
+    /// What to report to the successor. Jobs that checked `raft is-leader` are stopped only if
+    /// there is an `--on-follower` hook.
     fn work(&self) -> Work {
         match self.programs.on_follower {
             Some(_) => Work::Ended,
@@ -324,7 +329,8 @@ impl Worker {
     }
 
     fn clean(&mut self, status: &Status) {
-        // Make `raft is-leader` fail until the next `--on-leader`, so that no job starts that this hook would miss.
+        // Make `raft is-leader` fail until the next `--on-leader`, so that no job starts that this
+        // hook would miss.
         self.handle.set_idle(self.programs.on_follower.is_some());
         let event = if status.stopped || self.stopping {
             Event::Stopping
@@ -352,7 +358,8 @@ impl Worker {
         }
     }
 
-    /// Runs `--on-change` if it has not seen the latest state. Returns false if there was nothing to report.
+    /// Runs `--on-change` if it has not seen the latest state. Returns false if there was nothing
+    /// to report.
     fn report_change(&mut self) -> bool {
         let status = self.handle.latest();
         let clean_first = self.state == State::Unclean && !self.follower_backoff.waiting();
@@ -379,7 +386,8 @@ impl Worker {
         self.run(Hook::Change, event, status, while_leading)
     }
 
-    /// Runs a hook, if it is configured. With `while_leading`, kills it as soon as this node stops being the leader of that term.
+    /// Runs a hook, if it is configured. With `while_leading`, kills it as soon as this node stops
+    /// being the leader of that term.
     fn run(
         &mut self,
         hook: Hook,
@@ -446,7 +454,8 @@ impl Worker {
         outcome
     }
 
-    /// Waits at most `timeout` for a message, and then drains the channel. Returns the number of status changes.
+    /// Waits at most `timeout` for a message, and then drains the channel. Returns the number of
+    /// status changes.
     fn take_wakes(&mut self, timeout: Duration) -> u64 {
         let mut changes = 0;
         let mut next = self.wake.recv_timeout(timeout).ok();
@@ -477,7 +486,8 @@ impl Worker {
         };
         let backoff = self.leader_backoff.until().map(until);
         match [by_state, backoff].into_iter().flatten().min() {
-            // The lease is not there yet. It arrives with a status change, or after the next heartbeat.
+            // The lease is not there yet. It arrives with a status change, or after the next
+            // heartbeat.
             Some(Duration::ZERO) => self.handle.config().heartbeat_interval(),
             due => due.unwrap_or(IDLE_TIMEOUT),
         }

@@ -13,12 +13,14 @@ use rustix::fs::OFlags;
 const MAX_LENGTH: usize = 1 << 20;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// Caches the content of pipes, which can be read only once, because a process parses its options several times.
+/// Caches the content of pipes, which can be read only once, because a process parses its options
+/// several times.
 static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
 
 static REFUSES_NEW_PIPES: AtomicBool = AtomicBool::new(false);
 
-/// From now on, [`read`] never waits. A pipe without a writer would otherwise block all later reloads.
+/// From now on, [`read`] never waits. A pipe without a writer would otherwise block all later
+/// reloads.
 pub(crate) fn refuse_new_pipes() {
     REFUSES_NEW_PIPES.store(true, Ordering::Relaxed);
 }
@@ -66,7 +68,8 @@ pub(crate) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads a file in `/proc`. It may show any name of a mount or a process, and those need not be UTF-8.
+/// Reads a file in `/proc`. It may show any name of a mount or a process, and those need not be
+/// UTF-8.
 pub(crate) fn read_proc(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&std::fs::read(path)?).into_owned())
 }

@@ -24,7 +24,8 @@ pub(crate) fn state_dir(path: &Path) -> Result<PathBuf, String> {
     path::data_directory(path).map_err(|error| format!("state-dir: {error}"))
 }
 
-/// Whether the path starts with a variable that systemd sets for services, and that is not set in this process.
+/// Whether the path starts with a variable that systemd sets for services, and that is not set in
+/// this process.
 pub(crate) fn requires_systemd(path: &Path) -> bool {
     ["CREDENTIALS", "STATE", "LOGS", "RUNTIME", "CONFIGURATION"]
         .iter()

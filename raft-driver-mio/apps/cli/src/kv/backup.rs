@@ -26,12 +26,13 @@ const OUTPUT_BUFFER_BYTES: usize = 64 << 10;
 
 /// Back up the key/value store
 ///
-/// The backup is a consistent point-in-time copy. Other clients can keep reading and writing while it is taken. An existing FILE is
-/// replaced only after the new one is complete and synced to disk. A backup on standard output may be cut off, which raft verify and
-/// raft restore detect.
+/// The backup is a consistent point-in-time copy. Other clients can keep reading and writing while
+/// it is taken. An existing FILE is replaced only after the new one is complete and synced to disk.
+/// A backup on standard output may be cut off, which raft verify and raft restore detect.
 ///
-/// FILE is kept as FILE.kept-N if it may hold the data of another cluster, and as one of up to five files FILE.larger-N if the new backup
-/// is less than half as large. So a backup after a total loss or a large deletion does not overwrite the only copy.
+/// FILE is kept as FILE.kept-N if it may hold the data of another cluster, and as one of up to five
+/// files FILE.larger-N if the new backup is less than half as large. So a backup after a total loss
+/// or a large deletion does not overwrite the only copy.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Each line is a JSON object with a key and its value. If the key has an expiry,
@@ -52,8 +53,9 @@ Examples:
 pub(crate) struct BackupArgs {
     #[command(flatten)]
     target: Target,
-    /// Take the backup although the member's state differs from the majority's, or a restore is unfinished. During a restore the store may
-    /// have only some of the keys, so the backup then replaces no file
+    /// Take the backup although the member's state differs from the majority's, or a restore is
+    /// unfinished. During a restore the store may have only some of the keys, so the backup then
+    /// replaces no file
     #[arg(long)]
     force: bool,
     /// File to write, or `-` for standard output. If it is a symbolic link, its target is written
@@ -63,10 +65,11 @@ pub(crate) struct BackupArgs {
 
 /// Restore the key/value store from a backup
 ///
-/// Sets each key in the backup, and leaves other keys unchanged. The whole file is verified before the first write. If the command is
-/// interrupted, run it again.
+/// Sets each key in the backup, and leaves other keys unchanged. The whole file is verified before
+/// the first write. If the command is interrupted, run it again.
 ///
-/// A key that exists with an expiry is left alone and reported, because it may be a lock that a client holds.
+/// A key that exists with an expiry is left alone and reported, because it may be a lock that a
+/// client holds.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Keys keep their original expiry time. If that has passed by the member's clock,
@@ -90,11 +93,13 @@ Example:
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     target: Target,
-    /// Keep the term and the leader, and let the child process of raft exec keep running. Use this only if the backup is from this same
-    /// cluster, and the cluster has not been bootstrapped again since
+    /// Keep the term and the leader, and let the child process of raft exec keep running. Use this
+    /// only if the backup is from this same cluster, and the cluster has not been bootstrapped
+    /// again since
     #[arg(long)]
     same_cluster: bool,
-    /// Also overwrite keys that exist with an expiry. This can end a lock while its holder still relies on it
+    /// Also overwrite keys that exist with an expiry. This can end a lock while its holder still
+    /// relies on it
     #[arg(long)]
     overwrite_expiring: bool,
     /// File or pipe to read, or `-` for standard input. A pipe is copied to a file in TMPDIR
@@ -124,7 +129,8 @@ fn print_count(keys: u64) -> u8 {
     0
 }
 
-/// A differing member serves a backup if that is forced, or if no better member is known. A failure to ask does not undo the backup.
+/// A differing member serves a backup if that is forced, or if no better member is known. A failure
+/// to ask does not undo the backup.
 fn warn_if_differing(client: &mut Client) {
     if matches!(fencing::field(client, "state_differs:"), Ok(Some(1))) {
         let address = &client.address;
@@ -147,7 +153,8 @@ fn are_outputs_merged() -> bool {
     identify(io::stdout().as_fd()) == identify(io::stderr().as_fd())
 }
 
-/// Writes a backup to standard output. It prints no count, because `kubectl exec` and `2>&1` can merge the two output streams.
+/// Writes a backup to standard output. It prints no count, because `kubectl exec` and `2>&1` can
+/// merge the two output streams.
 fn stream(target: &Target, is_forced: bool) -> Result<(), Failure> {
     let output = io::stdout().lock();
     if output.is_terminal() {
@@ -189,7 +196,8 @@ impl Dumped {
     }
 }
 
-/// Writes all lines. The checksum comes last, so an output that an error has cut off is no valid backup.
+/// Writes all lines. The checksum comes last, so an output that an error has cut off is no valid
+/// backup.
 fn dump(
     client: &mut Client,
     cluster_id: Option<u64>,
@@ -274,7 +282,8 @@ fn keep_previous(directory: &Path, path: &Path, new: Backup) -> io::Result<()> {
     Ok(())
 }
 
-/// Opens FILE.part. The name is fixed, so that a backup overwrites whatever a killed one left behind.
+/// Opens FILE.part. The name is fixed, so that a backup overwrites whatever a killed one left
+/// behind.
 fn partial(path: &Path) -> io::Result<NamedTempFile> {
     let mut name = path.as_os_str().to_owned();
     name.push(".part");
@@ -340,7 +349,8 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
     })
 }
 
-/// Verifies the whole backup. Returns a file from which it can be read again, and the backup's term.
+/// Verifies the whole backup. Returns a file from which it can be read again, and the backup's
+/// term.
 fn checked(path: &Path) -> io::Result<(File, Option<u64>)> {
     if is_standard_input(path)? {
         return checked_copy(&mut io::stdin().lock());
@@ -353,8 +363,9 @@ fn checked(path: &Path) -> io::Result<(File, Option<u64>)> {
     Ok((file, term))
 }
 
-/// Early releases took `-` for the name of a file, and may have left an old backup under it. That file must not be restored in place of a
-/// newer backup. The kind of standard input cannot decide: `kubectl exec` without `-i` replaces the user's pipe with `/dev/null`.
+/// Early releases took `-` for the name of a file, and may have left an old backup under it. That
+/// file must not be restored in place of a newer backup. The kind of standard input cannot decide:
+/// `kubectl exec` without `-i` replaces the user's pipe with `/dev/null`.
 pub(crate) fn is_standard_input(path: &Path) -> io::Result<bool> {
     let is_dash = path == Path::new("-");
     if is_dash && path.exists() {

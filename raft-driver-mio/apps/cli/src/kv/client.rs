@@ -37,7 +37,8 @@ impl Client {
         Ok(self.receive()?.0)
     }
 
-    /// Like [`response`](Client::response), for a conditional `SET`. Returns whether the key was set.
+    /// Like [`response`](Client::response), for a conditional `SET`. Returns whether the key was
+    /// set.
     pub(super) fn succeeded(&mut self) -> Result<bool, Failure> {
         Ok(self.successes()? == [true])
     }
@@ -54,7 +55,8 @@ impl Client {
             .then(|| String::from_utf8_lossy(&values.concat()).into_owned()))
     }
 
-    /// Sends the buffered commands, so that the member can run them while this process does something else.
+    /// Sends the buffered commands, so that the member can run them while this process does
+    /// something else.
     fn flush(&mut self) -> Result<(), Failure> {
         let sent = self.socket.get_mut().write_all(&self.unsent);
         self.unsent.clear();
@@ -75,7 +77,8 @@ impl Client {
         self.response()
     }
 
-    /// Calls `take` with the key, value and expiry of each key that starts with `prefix`. All are read at the same log index.
+    /// Calls `take` with the key, value and expiry of each key that starts with `prefix`. All are
+    /// read at the same log index.
     pub(super) fn scan(
         &mut self,
         prefix: &str,
@@ -111,7 +114,8 @@ impl Client {
     }
 }
 
-/// Reads one RESP2 response. Returns its values, and a list with true for each status such as `OK`, and false for each nil.
+/// Reads one RESP2 response. Returns its values, and a list with true for each status such as `OK`,
+/// and false for each nil.
 fn read(input: &mut impl BufRead) -> io::Result<(Values, Vec<bool>)> {
     let mut values = Vec::new();
     let mut successes = Vec::new();

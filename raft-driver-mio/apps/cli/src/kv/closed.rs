@@ -1,4 +1,5 @@
-//! macOS rejects `setsockopt` once the peer has closed the connection, although its last bytes can still be read.
+//! macOS rejects `setsockopt` once the peer has closed the connection, although its last bytes can
+//! still be read.
 
 use std::io;
 

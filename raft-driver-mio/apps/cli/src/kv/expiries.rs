@@ -1,7 +1,8 @@
 //! Tells the operator what a member's wall clock does to a restore.
 //!
-//! A backup holds absolute expiry times, which the member converts with its own clock. If that is ahead, keys expire early or at once. This
-//! host's clock may be the wrong one, or the same one, so a restore corrects nothing. It reports, and can be run again.
+//! A backup holds absolute expiry times, which the member converts with its own clock. If that is
+//! ahead, keys expire early or at once. This host's clock may be the wrong one, or the same one, so
+//! a restore corrects nothing. It reports, and can be run again.
 
 use std::time::{Duration, Instant, UNIX_EPOCH};
 

@@ -9,7 +9,8 @@ use super::client::Client;
 use crate::ask::{Failure, UNREACHABLE};
 use crate::polling::Polling;
 
-/// How long the members of a new cluster may take to agree on their store version. That takes several syncs, which may be slow.
+/// How long the members of a new cluster may take to agree on their store version. That takes
+/// several syncs, which may be slow.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long they may take to elect a leader in the higher term.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -19,7 +20,8 @@ pub(super) fn term(client: &mut Client) -> Result<Option<u64>, Failure> {
     field(client, "fencing_term:")
 }
 
-/// Raises the term above any that the lost cluster can have reached. Returns false if a member's release is too old to support that.
+/// Raises the term above any that the lost cluster can have reached. Returns false if a member's
+/// release is too old to support that.
 pub(super) fn raise(client: &mut Client, known: Option<u64>) -> Result<bool, Failure> {
     let began = Instant::now();
     let polling = Polling::begin();

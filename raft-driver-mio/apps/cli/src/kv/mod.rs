@@ -63,7 +63,8 @@ enum Command {
         /// Remove the key after this time [default: never]
         #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
         ttl: Option<Duration>,
-        /// Set the key only if it does not exist, and otherwise exit with 1. Of several concurrent commands, at most one succeeds
+        /// Set the key only if it does not exist, and otherwise exit with 1. Of several concurrent
+        /// commands, at most one succeeds
         #[arg(long)]
         if_absent: bool,
     },
@@ -75,9 +76,10 @@ enum Command {
     },
     /// Print the keys that start with PREFIX, and then each change to them
     ///
-    /// Each line is a JSON object with a key and its value, which is null once the key is deleted. If a value changes faster than you read,
-    /// intermediate values are skipped, but never the latest. While the member is down or partitioned, the command warns on standard error
-    /// and retries. It exits if the member is removed.
+    /// Each line is a JSON object with a key and its value, which is null once the key is deleted.
+    /// If a value changes faster than you read, intermediate values are skipped, but never the
+    /// latest. While the member is down or partitioned, the command warns on standard error and
+    /// retries. It exits if the member is removed.
     #[command(after_help = STATUSES)]
     Watch {
         /// Key prefix; use `''` for all keys

@@ -1,9 +1,11 @@
 //! Writes the keys of a backup, and leaves existing keys with an expiry alone.
 //!
-//! Such a key may be a lock that a client holds. Overwriting it, or deleting it because the backup's expiry has passed, would let a second
-//! client take the lock. A client may take it at any moment, so the test for an expiry and the write must be one atomic step.
+//! Such a key may be a lock that a client holds. Overwriting it, or deleting it because the
+//! backup's expiry has passed, would let a second client take the lock. A client may take it at any
+//! moment, so the test for an expiry and the write must be one atomic step.
 //!
-//! A key that has expired in the backup is not written, because that would delete a permanent key of the same name.
+//! A key that has expired in the backup is not written, because that would delete a permanent key
+//! of the same name.
 
 use raft_kv::backup::Entry;
 use raft_kv::restore::MARK;
@@ -15,9 +17,11 @@ use super::stopping::{self, Mark};
 use crate::ask::Failure;
 use crate::hold::Hold;
 
-/// The largest batch of several keys. Each costs a sync and two round trips, and blocks other clients while it runs.
+/// The largest batch of several keys. Each costs a sync and two round trips, and blocks other
+/// clients while it runs.
 const MAX_BATCH_BYTES: usize = 1 << 20;
-/// An upper bound for the memory that a member needs for the commands of one key, apart from its name and value.
+/// An upper bound for the memory that a member needs for the commands of one key, apart from its
+/// name and value.
 const ENTRY_OVERHEAD: usize = 512;
 /// How many of the keys that were left alone the warning names.
 const MAX_NAMED: usize = 20;
@@ -79,7 +83,8 @@ impl Restoring<'_> {
         Ok(())
     }
 
-    /// Completes the restore, prints its warnings, and returns the number of keys that were written or had expired.
+    /// Completes the restore, prints its warnings, and returns the number of keys that were written
+    /// or had expired.
     pub(super) fn finish(mut self) -> Result<u64, Failure> {
         self.flush()?;
         let is_held = match self.mark.take() {
@@ -101,7 +106,8 @@ impl Restoring<'_> {
         Ok(self.written)
     }
 
-    /// Writes the batch as one transaction, which depends on the mark. A restore that was suspended could otherwise write beside the program.
+    /// Writes the batch as one transaction, which depends on the mark. A restore that was suspended
+    /// could otherwise write beside the program.
     fn flush(&mut self) -> Result<(), Failure> {
         let batch = std::mem::take(&mut self.batch).into_iter();
         self.batch_bytes = 0;
@@ -111,8 +117,9 @@ impl Restoring<'_> {
         let has_expired =
             |entry: &Entry| entry.expires.is_some_and(|at| self.expiries.has_passed(at));
         let (expired, live): (Vec<_>, _) = batch.partition(has_expired);
-        // SET has no condition on the expiry, but PEXPIRE has, and a lifetime of 0 deletes the key. Only then does SET NX succeed. Unlike
-        // WATCH, this needs no retries for a key that clients keep changing.
+        // SET has no condition on the expiry, but PEXPIRE has, and a lifetime of 0 deletes the key.
+        // Only then does SET NX succeed. Unlike WATCH, this needs no retries for a key that clients
+        // keep changing.
         let (deleted, condition) = match self.expiring {
             Expiring::Keep => (&live, b"NX"),
             Expiring::Overwrite => (&expired, b"XX"),

@@ -27,7 +27,8 @@ impl Socket {
         let failed =
             |error| format!("{error}: check that a member is running there with this --kv");
         let socket = match address.parse() {
-            // The standard library does not remove the brackets of an address that names its interface.
+            // The standard library does not remove the brackets of an address that names its
+            // interface.
             Ok(PeerAddress::Name { host, port }) => TcpStream::connect((host, port)),
             _ => TcpStream::connect(address),
         };

@@ -1,4 +1,5 @@
-//! Keeps the program of `raft exec` [stopped](raft_kv::restore) while `raft restore` writes the keys.
+//! Keeps the program of `raft exec` [stopped](raft_kv::restore) while `raft restore` writes the
+//! keys.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
@@ -48,7 +49,8 @@ impl Mark {
         Ok(Mark(request))
     }
 
-    /// Fails if the program may have started again. Otherwise the next transaction runs only if that stays so.
+    /// Fails if the program may have started again. Otherwise the next transaction runs only if
+    /// that stays so.
     pub(super) fn watch(&self, client: &mut Client) -> Result<(), Failure> {
         client.ask(&["WATCH", MARK])?;
         let is_intact = client.ask(&["GET", MARK])?.concat() == self.0.mark().as_bytes();

@@ -11,14 +11,16 @@ use super::client::Client;
 use super::target::Target;
 use crate::ask::{Failure, UNREACHABLE};
 
-/// The interval between attempts to reconnect. Nothing announces that a node is back, and all watchers of a lost node retry together.
+/// The interval between attempts to reconnect. Nothing announces that a node is back, and all
+/// watchers of a lost node retry together.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
-/// How long each request blocks, in milliseconds. The store discards old changes, so the cursor must advance often even if only other keys
-/// change.
+/// How long each request blocks, in milliseconds. The store discards old changes, so the cursor
+/// must advance often even if only other keys change.
 const BLOCK_MILLIS: &str = "1000";
 
-/// A partitioned or hung member is reported after this time. Each iteration includes a read, which needs a leader.
+/// A partitioned or hung member is reported after this time. Each iteration includes a read, which
+/// needs a leader.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Watch<'a> {
@@ -31,7 +33,8 @@ struct Watch<'a> {
     has_connected: bool,
 }
 
-/// Returns when standard output is closed, if the very first request fails, or if the member was removed.
+/// Returns when standard output is closed, if the very first request fails, or if the member was
+/// removed.
 pub(super) fn run(mut client: Client, target: &Target, prefix: &str) -> Result<(), Failure> {
     let mut watch = Watch {
         prefix,

@@ -1,10 +1,12 @@
-//! Background tasks for calls that can block on the node, and so on its disk. Each task has its own thread.
+//! Background tasks for calls that can block on the node, and so on its disk. Each task has its own
+//! thread.
 
 use std::io;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 
-/// A task that runs whenever it is requested. Requests that arrive before it begins are merged into one.
+/// A task that runs whenever it is requested. Requests that arrive before it begins are merged into
+/// one.
 #[derive(Debug)]
 pub(crate) struct Task(SyncSender<()>);
 

@@ -1,4 +1,5 @@
-//! Tells the other members how much data this one can hold, and when its memory runs short, so that none of them accepts more.
+//! Tells the other members how much data this one can hold, and when its memory runs short, so that
+//! none of them accepts more.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,14 +15,16 @@ use tracing::info;
 use super::limits::{Capacity, Sizes};
 use super::memory;
 
-/// The announcement is checked repeatedly, because the log may still be replaying, and a snapshot from an older release omits it.
+/// The announcement is checked repeatedly, because the log may still be replaying, and a snapshot
+/// from an older release omits it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The interval while an announcement waits for a leader. Until it is committed, members with more memory do not know this one's limit.
+/// The interval while an announcement waits for a leader. Until it is committed, members with more
+/// memory do not know this one's limit.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Keeps the announcement up to date and frees flushed keys, until the node stops. A member without `--kv` stores the keys too, so it also
-/// needs this.
+/// Keeps the announcement up to date and frees flushed keys, until the node stops. A member without
+/// `--kv` stores the keys too, so it also needs this.
 pub(super) fn announce(
     store: Replicated<Store>,
     clients: Option<Arc<Shared>>,
@@ -49,7 +52,8 @@ fn log_limit(store: &Replicated<Store>, limit: u64, capacity: u64) {
     info!(event = "memory_limit", node = store.id().0, limit, capacity);
 }
 
-/// Chooses the capacity by the size of the store, which is only known once this member has caught up.
+/// Chooses the capacity by the size of the store, which is only known once this member has caught
+/// up.
 fn choose(store: &Replicated<Store>, limit: u64, capacity: Capacity, max_memory: u64) -> u64 {
     while capacity.planned < capacity.for_large_store
         && let status = store.latest()
@@ -116,7 +120,8 @@ fn report_shortages(store: &Replicated<Store>, clients: &Shared, total: u64) {
         if let Some(report) = status.leader.and_then(|_| guard.report(started.elapsed())) {
             pending.push(store.proposal(report).in_any_order());
         }
-        // Even if this member is slow to apply a report, it must go on measuring, and renew the report on time.
+        // Even if this member is slow to apply a report, it must go on measuring, and renew the
+        // report on time.
         let context = &mut Context::from_waker(Waker::noop());
         pending.retain_mut(|report| Pin::new(report).poll(context).is_pending());
         thread::sleep(pause);

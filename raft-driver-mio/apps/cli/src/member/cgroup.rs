@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 /// Version 1 has no word for "unlimited", and shows a number above this instead.
 const UNLIMITED: u64 = 1 << 62;
 
-/// The memory that this process may use, in bytes. `None` if there is no limit, or if the control groups are not visible.
+/// The memory that this process may use, in bytes. `None` if there is no limit, or if the control
+/// groups are not visible.
 pub(super) fn memory_limit() -> Option<u64> {
     let read = |path| crate::input::file::read_proc(path).ok();
     memory_limit_in(&read("/proc/self/cgroup")?, &read("/proc/self/mountinfo")?)
@@ -15,7 +16,8 @@ pub(super) fn memory_limit() -> Option<u64> {
 fn memory_limit_in(cgroups: &str, mounts: &str) -> Option<u64> {
     let (mount, own) = locate("memory", cgroups, mounts)?;
     let visible = own.ancestors().take_while(|dir| dir.starts_with(mount));
-    // Above `memory.high` the kernel does not kill the process, but stalls it for longer than any election timeout.
+    // Above `memory.high` the kernel does not kill the process, but stalls it for longer than any
+    // election timeout.
     let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
     let paths = visible.flat_map(|dir| files.map(|name| dir.join(name)));
     let limits = paths.filter_map(|path| fs::read_to_string(path).ok()?.trim().parse().ok());
@@ -32,15 +34,17 @@ fn memory_limit_in(cgroups: &str, mounts: &str) -> Option<u64> {
         .min()
 }
 
-/// Returns the mount point of the hierarchy that has `controller`, and the directory of this process's group. `cgroups` and `mounts` are
-/// the contents of `/proc/self/cgroup` and `/proc/self/mountinfo`.
+/// Returns the mount point of the hierarchy that has `controller`, and the directory of this
+/// process's group. `cgroups` and `mounts` are the contents of `/proc/self/cgroup` and
+/// `/proc/self/mountinfo`.
 pub(crate) fn locate<'a>(
     controller: &str,
     cgroups: &str,
     mounts: &'a str,
 ) -> Option<(&'a str, PathBuf)> {
     let has_it = |list: &str| list.split(',').any(|name| name == controller);
-    // A line is `ID:CONTROLLERS:PATH`. Version 2 lists no controllers, and has only those that version 1 does not use.
+    // A line is `ID:CONTROLLERS:PATH`. Version 2 lists no controllers, and has only those that
+    // version 1 does not use.
     let groups = || {
         cgroups
             .lines()
@@ -69,7 +73,8 @@ pub(crate) fn locate<'a>(
 mod tests {
     use super::*;
 
-    /// Looks for a limit in a tree with these files. `$` in `mounts` stands for the root of the tree.
+    /// Looks for a limit in a tree with these files. `$` in `mounts` stands for the root of the
+    /// tree.
     fn limit(cgroups: &str, mounts: &str, files: &[(&str, &str)]) -> Option<u64> {
         let root = tempfile::tempdir().expect("a directory");
         for (name, text) in files {

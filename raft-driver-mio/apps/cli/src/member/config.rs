@@ -1,4 +1,5 @@
-//! Reads the `--config` file. Its keys are converted to command-line arguments, so that one parser handles both.
+//! Reads the `--config` file. Its keys are converted to command-line arguments, so that one parser
+//! handles both.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -14,20 +15,23 @@ use super::peers::this_host;
 use super::table::{Entry, find};
 use crate::input;
 
-/// The raw value of each option, by name, or `None` if it has no value. A reload compares these to detect changes.
+/// The raw value of each option, by name, or `None` if it has no value. A reload compares these to
+/// detect changes.
 pub(crate) type RawOptions = BTreeMap<String, Option<String>>;
 
-/// Parses this process's options again. Those that are set neither on the command line nor in the environment come from the `--config`
-/// file.
+/// Parses this process's options again. Those that are set neither on the command line nor in the
+/// environment come from the `--config` file.
 ///
-/// If the file has a `[[node]]` table, `node` selects the entry. With `None`, it is selected by `--id` or by this host's name.
+/// If the file has a `[[node]]` table, `node` selects the entry. With `None`, it is selected by
+/// `--id` or by this host's name.
 pub(crate) fn read<A: FromArgMatches>(node: Option<u64>) -> Result<(A, RawOptions), String> {
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
     let (mut command, mut given) = parse(&arguments)?;
     if let Some(path) = given.get_one::<PathBuf>("config") {
         let named = |error| format!("{}: {error}", path.display());
         let mut file = File::read(path)?;
-        // Only --id names the local node. The positional id of a command such as `raft remove` names another one.
+        // Only --id names the local node. The positional id of a command such as `raft remove`
+        // names another one.
         let is_own_id = |arg: &Arg| arg.get_long() == Some("id");
         if command.get_arguments().any(is_own_id) {
             let id = node.or_else(|| parse_id(given.get_one::<OsString>("id")?.to_str()?).ok());
@@ -185,7 +189,8 @@ impl File {
         Ok(())
     }
 
-    /// For a client, selects the store on this host, or else the first in the table. Any member accepts any command.
+    /// For a client, selects the store on this host, or else the first in the table. Any member
+    /// accepts any command.
     fn select_store(&mut self) {
         if !self.node.iter().any(Entry::names_store) {
             return;
@@ -207,7 +212,8 @@ impl File {
         self.options.get("kv")?.as_str()
     }
 
-    /// Converts the file's keys to arguments, skipping those that `command` does not have or that are already `given`.
+    /// Converts the file's keys to arguments, skipping those that `command` does not have or that
+    /// are already `given`.
     fn arguments(&self, command: &Command, given: &ArgMatches) -> Result<Vec<OsString>, String> {
         let cli = crate::definition::command();
         if let Some(name) = self.options.keys().find(|name| !is_option(&cli, name)) {

@@ -1,7 +1,8 @@
 //! Waits until this host has the addresses that the member listens on.
 //!
-//! An address may appear after the node starts: DHCP or a VPN assigns it, or IPv6 is still checking it for duplicates. A node that exited
-//! instead would depend on its service manager to keep trying.
+//! An address may appear after the node starts: DHCP or a VPN assigns it, or IPv6 is still checking
+//! it for duplicates. A node that exited instead would depend on its service manager to keep
+//! trying.
 
 use std::io::ErrorKind;
 use std::net::UdpSocket;
@@ -19,7 +20,8 @@ use super::options::Options;
 use super::{Refusal, explain, systemd};
 use crate::input::address::Listen;
 
-/// How often a missing address is checked. A notification would need other code for each system, and configuring an address takes longer.
+/// How often a missing address is checked. A notification would need other code for each system,
+/// and configuring an address takes longer.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What a start does if an address is missing.
@@ -30,7 +32,8 @@ pub(crate) enum IfMissing<'a> {
     Fail,
 }
 
-/// Returns when all addresses exist, and updates `settings` with the index of an interface that has appeared.
+/// Returns when all addresses exist, and updates `settings` with the index of an interface that has
+/// appeared.
 pub(super) fn wait(
     options: &Options,
     settings: &mut Settings,

@@ -7,10 +7,12 @@ use raft_kv::{CONNECTIONS, Limits};
 use super::{cgroup, memory};
 use crate::input::{self, size};
 
-/// The space in a log entry for one request and the pipelined commands before it. The rest is reserved for the encoding.
+/// The space in a log entry for one request and the pipelined commands before it. The rest is
+/// reserved for the encoding.
 const ENTRY_CAPACITY: usize = MAX_COMMAND - (512 << 10);
 
-/// The upper bound for --kv-max-request and for --kv-max-pipeline, and therefore for each part of a request.
+/// The upper bound for --kv-max-request and for --kv-max-pipeline, and therefore for each part of a
+/// request.
 const MAX_REQUEST: usize = 4 << 20;
 
 /// What a request needs in addition to its largest value.
@@ -19,7 +21,8 @@ const REQUEST_OVERHEAD: usize = 64 << 10;
 /// The value limit applies to every argument, including the command's name.
 const MIN_VALUE: usize = 64;
 
-/// With less memory than this, the allocator must return freed memory at once. Under large writes it would otherwise hold tens of megabytes.
+/// With less memory than this, the allocator must return freed memory at once. Under large writes
+/// it would otherwise hold tens of megabytes.
 const TIGHT_MEMORY: u64 = 512 << 20;
 
 // No doc comment, because clap would use it as the subcommand's description.
@@ -31,21 +34,23 @@ pub(crate) struct LimitOptions {
     /// Maximum size of a value. At most --kv-max-request
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_VALUE", default_value = "1MiB")]
     kv_max_value: usize,
-    /// Maximum size of a command or transaction. At most 4MiB, and at most 4.5MiB together with --kv-max-pipeline [default: 4MiB,
-    /// or less with little memory]
+    /// Maximum size of a command or transaction. At most 4MiB, and at most 4.5MiB together with
+    /// --kv-max-pipeline [default: 4MiB, or less with little memory]
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_REQUEST")]
     kv_max_request: Option<usize>,
-    /// Memory limit for all keys and values [default: 1GiB, or less if the machine or the cgroup has under 2.75GiB]
+    /// Memory limit for all keys and values [default: 1GiB, or less if the machine or the cgroup
+    /// has under 2.75GiB]
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_MEMORY")]
     kv_max_memory: Option<usize>,
     /// Maximum size of one client's pipelined commands that run as a batch. Further commands wait
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_PIPELINE", default_value = "64KiB")]
     kv_max_pipeline: usize,
-    /// Memory limit for the request and response buffers of all clients of this member [default: 256MiB,
-    /// or less with little memory]
+    /// Memory limit for the request and response buffers of all clients of this member [default:
+    /// 256MiB, or less with little memory]
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_CLIENTS")]
     kv_max_clients: Option<usize>,
-    /// Maximum number of connections to this member's store [default: 10000, or less with little memory]
+    /// Maximum number of connections to this member's store [default: 10000, or less with little
+    /// memory]
     #[arg(long, value_name = "N", value_parser = connections, env = "RAFT_KV_MAX_CONNECTIONS")]
     kv_max_connections: Option<usize>,
 }

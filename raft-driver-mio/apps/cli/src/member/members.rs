@@ -8,7 +8,8 @@ use tracing::warn;
 
 use super::peers::Peer;
 
-/// Warns if --peer differs from the membership. The log determines the membership, but an operator may assume that --peer does.
+/// Warns if --peer differs from the membership. The log determines the membership, but an operator
+/// may assume that --peer does.
 pub(super) fn warn_if_members_differ(node: &Handle, peers: &[Peer]) {
     let log = node.latest().log.unwrap_or_default();
     let mut named: BTreeSet<NodeId> = peers.iter().map(|(id, _)| *id).collect();
@@ -19,7 +20,8 @@ pub(super) fn warn_if_members_differ(node: &Handle, peers: &[Peer]) {
         .iter()
         .filter(|status| !(status.learner || status.extra) || named.contains(&status.id));
     let members: BTreeSet<NodeId> = members.map(|member| member.id).collect();
-    // A joining node does not know the membership yet, and --peer is optional after the first start.
+    // A joining node does not know the membership yet, and --peer is optional after the first
+    // start.
     if !members.is_empty() && !peers.is_empty() && members != named {
         let list = |ids: &BTreeSet<NodeId>| {
             let ids: Vec<_> = ids.iter().map(NodeId::to_string).collect();

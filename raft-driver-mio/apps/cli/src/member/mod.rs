@@ -64,7 +64,8 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    /// For an error that stopped the node. The exit status is `status`, or [`EX_CONFIG`] if a restart would not help.
+    /// For an error that stopped the node. The exit status is `status`, or [`EX_CONFIG`] if a
+    /// restart would not help.
     pub(crate) fn stopped(error: &NodeError, status: u8) -> Refusal {
         let status = match error {
             // A restart helps here: with --auto, it detects the corruption and self-heals.
@@ -85,7 +86,8 @@ impl From<String> for Refusal {
     }
 }
 
-/// Starts the logger, the node, the servers and the systemd notifications. `raw_options` holds the raw options, for reloads.
+/// Starts the logger, the node, the servers and the systemd notifications. `raw_options` holds the
+/// raw options, for reloads.
 pub(crate) fn start(
     options: &Options,
     mut settings: Settings,
@@ -187,7 +189,8 @@ pub(crate) fn no_signals(error: io::Error) -> String {
     system_call::failed("socketpair or sigaction", "handle signals")(error).to_string()
 }
 
-/// A lack of threads or file descriptors may pass, so it must not keep the service manager from restarting the node.
+/// A lack of threads or file descriptors may pass, so it must not keep the service manager from
+/// restarting the node.
 fn store_failed(error: io::Error) -> Refusal {
     let is_wrong = error.kind() == io::ErrorKind::InvalidInput;
     Refusal {
@@ -219,8 +222,8 @@ fn quoted(text: &str) -> String {
     format!("{here}{}", shlex::try_quote(text).unwrap_or(text.into()))
 }
 
-/// How long the child of `raft exec` may take to die from SIGKILL after the lease is lost. Fails if `grace` leaves too little of
-/// `kill_delay` for that.
+/// How long the child of `raft exec` may take to die from SIGKILL after the lease is lost. Fails if
+/// `grace` leaves too little of `kill_delay` for that.
 pub(crate) fn time_to_kill(
     config: &Config,
     kill_delay: Duration,
@@ -253,7 +256,8 @@ fn explain_invalid(error: &SettingsError) -> String {
     }
 }
 
-/// The exit status for the error. It is [`EX_CONFIG`] if the configuration or state is wrong, so that a restart would not help.
+/// The exit status for the error. It is [`EX_CONFIG`] if the configuration or state is wrong, so
+/// that a restart would not help.
 pub(crate) fn status_of(error: &StartError) -> u8 {
     match error {
         StartError::Settings(_)

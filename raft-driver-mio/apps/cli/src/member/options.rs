@@ -14,7 +14,8 @@ use super::store::StoreOptions;
 use crate::input::address::{self, Listen};
 use crate::input::path;
 
-/// The log size limit without --kv. The log then holds little more than the membership, so a tiny disk is enough.
+/// The log size limit without --kv. The log then holds little more than the membership, so a tiny
+/// disk is enough.
 const MAX_LOG: u64 = 16 << 10;
 
 // Every option that has an environment variable is also a key in the --config file.
@@ -23,22 +24,25 @@ const MAX_LOG: u64 = 16 << 10;
 pub(crate) struct Options {
     #[command(flatten)]
     pub(crate) shared: Shared,
-    /// Bootstrap the cluster with the nodes in --peer, as an alternative to --auto. It waits until all of them are up and empty. Use it
-    /// only until the cluster has started: a node that has lost its data must rejoin with --auto, or with --join and a new --id
+    /// Bootstrap the cluster with the nodes in --peer, as an alternative to --auto. It waits until
+    /// all of them are up and empty. Use it only until the cluster has started: a node that has
+    /// lost its data must rejoin with --auto, or with --join and a new --id
     #[arg(long)]
     init: bool,
-    /// Join a running cluster instead of bootstrapping one. List its members with --peer, and run raft add on one of them. The option is
-    /// harmless at later starts
+    /// Join a running cluster instead of bootstrapping one. List its members with --peer, and run
+    /// raft add on one of them. The option is harmless at later starts
     #[arg(long, conflicts_with = "init")]
     join: bool,
-    /// TOML file with these options, for one node or shared by all hosts (see raft check-config). The command line and the environment take
-    /// precedence
+    /// TOML file with these options, for one node or shared by all hosts (see raft check-config).
+    /// The command line and the environment take precedence
     #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_CONFIG")]
     pub(crate) config: Option<PathBuf>,
-    /// Serve /metrics, /leader, /livez, /readyz and /status over HTTP. A non-loopback address requires --http-public
+    /// Serve /metrics, /leader, /livez, /readyz and /status over HTTP. A non-loopback address
+    /// requires --http-public
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen_http, env = "RAFT_HTTP")]
     pub(crate) http: Option<Listen>,
-    /// Allow a non-loopback address for --http. Anyone who can reach it can read the status, but cannot change anything
+    /// Allow a non-loopback address for --http. Anyone who can reach it can read the status, but
+    /// cannot change anything
     #[arg(long, env = "RAFT_HTTP_PUBLIC")]
     http_public: bool,
     /// Serve the replicated key/value store to Redis clients. Requires --kv-password-file
@@ -93,7 +97,8 @@ impl Options {
             self.store.check(kv, settings.insecure)?;
         }
         settings.max_queued = self.limits.sizes()?.queued;
-        // --init and --join apply to one start, so they override an `auto` in the configuration file.
+        // --init and --join apply to one start, so they override an `auto` in the configuration
+        // file.
         Ok(match self {
             Options { join: true, .. } => settings.with_start(Start::Join),
             Options { init: true, .. } => settings.with_start(Start::Found),
@@ -153,7 +158,8 @@ impl Options {
     }
 }
 
-/// Whether the two addresses cannot both be bound. Whether `::` includes IPv4 depends on the host, so that is left to the start.
+/// Whether the two addresses cannot both be bound. Whether `::` includes IPv4 depends on the host,
+/// so that is left to the start.
 fn overlap(first: &Listen, second: &Listen) -> bool {
     let a = first.ip();
     let b = second.ip();

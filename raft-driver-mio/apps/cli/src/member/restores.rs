@@ -1,7 +1,8 @@
-//! Watches the store for the [mark of a restore](raft_kv::restore), and responds to it while this member leads.
+//! Watches the store for the [mark of a restore](raft_kv::restore), and responds to it while this
+//! member leads.
 //!
-//! Every member does this, because one without a program or without `--kv` may lead too. It has a thread of its own, so that the supervisor
-//! never waits for the state machine.
+//! Every member does this, because one without a program or without `--kv` may lead too. It has a
+//! thread of its own, so that the supervisor never waits for the state machine.
 
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -22,7 +23,8 @@ use crate::ask::survey::Survey;
 
 /// The mark is polled, because waking up for each entry would slow a busy store down.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The longest wait for the read on which the program's start depends. An applied entry ends it earlier.
+/// The longest wait for the read on which the program's start depends. An applied entry ends it
+/// earlier.
 const READ_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a response may take to commit before it is repeated.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -73,7 +75,8 @@ impl Restores {
                     .as_mut()
                     .poll(&mut Context::from_waker(Waker::noop()))
                 {
-                    // A member with a wrong state leads only as a last resort, and must then run the program.
+                    // A member with a wrong state leads only as a last resort, and must then run
+                    // the program.
                     let has_caught_up = matches!(result, Ok(_) | Err(Refusal::WrongState));
                     read = None;
                     current_in = has_caught_up.then_some(term);
@@ -100,7 +103,8 @@ impl Restores {
                         .flat_map(|survey| doubtful_voters(&survey.status))
                         .collect()
                 });
-                // The survey waits for silent nodes, so one may have returned meanwhile with an instance that it could not kill.
+                // The survey waits for silent nodes, so one may have returned meanwhile with an
+                // instance that it could not kill.
                 let may_have_survivor = survey.is_some_and(|survey| {
                     let unfit = unfit_peers(&survey.status);
                     let now = Instant::now().since_start();
@@ -124,7 +128,8 @@ impl Restores {
     }
 }
 
-/// Whether a member reports an instance that has outlived its kill. No wait proves that this one is dead.
+/// Whether a member reports an instance that has outlived its kill. No wait proves that this one is
+/// dead.
 fn knows_of_survivor(status: &Status) -> bool {
     let mut members = status.log.iter().flat_map(|log| &log.members);
     members.any(|status| status.conditions.contains(&Condition::ProgramSurvived))
@@ -135,14 +140,16 @@ fn unfit_peers(status: &Status) -> impl Iterator<Item = NodeId> {
     peers.filter_map(|peer| (!peer.reported.as_ref()?.fit).then_some(peer.id))
 }
 
-/// The voters that may run the program during a restore, judging by the status that a survey has returned.
+/// The voters that may run the program during a restore, judging by the status that a survey has
+/// returned.
 fn doubtful_voters(own: &Status) -> Vec<NodeId> {
     let has_program = own.program.is_some() || own.conditions.contains(&Condition::NoProgram);
     let is_doubtful = |member: &&Member| {
         let peer = own.peers.iter().find(|peer| peer.id == member.id);
         match peer.and_then(|peer| peer.reported.as_ref()) {
             Some(report) if report.witness => false,
-            // An unfit node has a condition that says why. Without one, its handshakes are being lost.
+            // An unfit node has a condition that says why. Without one, its handshakes are being
+            // lost.
             Some(report) => !report.fit && member.conditions.is_empty(),
             // A node that this one has never heard may be the only one with a program.
             None => has_program || peer.is_none_or(|peer| peer.last_received_seconds.is_none()),
@@ -163,7 +170,8 @@ mod tests {
 
     use super::*;
 
-    /// Whether a leader without a program doubts node 2, which is a healthy voter before the change.
+    /// Whether a leader without a program doubts node 2, which is a healthy voter before the
+    /// change.
     fn doubts(change: impl FnOnce(&mut PeerStatus, &mut Member)) -> bool {
         let mut report = Status::default();
         report.fit = true;

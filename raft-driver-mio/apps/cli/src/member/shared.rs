@@ -1,4 +1,5 @@
-//! The options that the binary shares with `Settings::from_env`. The library has their names and their syntax, and this file their help.
+//! The options that the binary shares with `Settings::from_env`. The library has their names and
+//! their syntax, and this file their help.
 
 use std::ffi::OsString;
 

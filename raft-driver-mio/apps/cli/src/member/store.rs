@@ -34,8 +34,8 @@ pub(crate) struct StoreOptions {
         requires = "served"
     )]
     pub(super) kv_password_file: Option<PathBuf>,
-    /// PEM file with the certificate for --kv, followed by its chain. Clients must then use TLS 1.3. Without it, their connections are not
-    /// encrypted
+    /// PEM file with the certificate for --kv, followed by its chain. Clients must then use TLS
+    /// 1.3. Without it, their connections are not encrypted
     #[arg(
         long,
         value_name = "FILE",
@@ -51,10 +51,12 @@ pub(crate) struct StoreOptions {
         requires = "served"
     )]
     pub(super) kv_tls_key_file: Option<PathBuf>,
-    /// Address at which clients reach each member's store, for SENTINEL responses. Required if the ports differ or are translated
+    /// Address at which clients reach each member's store, for SENTINEL responses. Required if the
+    /// ports differ or are translated
     #[arg(long, value_name = "ID=HOST:PORT", value_parser = |text: &str| input::list(text, parse_peer), env = "RAFT_KV_ADDRESS")]
     kv_address: Vec<Box<[Peer]>>,
-    /// Also listen here as a Redis sentinel, for client libraries that do not accept the store's own port as one
+    /// Also listen here as a Redis sentinel, for client libraries that do not accept the store's
+    /// own port as one
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen, env = "RAFT_KV_SENTINEL", requires = "served")]
     pub(super) kv_sentinel: Option<Listen>,
 }
@@ -167,7 +169,8 @@ pub(super) fn set_certificate(
     check_private(PRIVATE_KEY_FILE, key, is_insecure)
 }
 
-/// Refuses a secret that is open to every user of this host. Unlike the cluster key, it may be shared with a group, as its clients need.
+/// Refuses a secret that is open to every user of this host. Unlike the cluster key, it may be
+/// shared with a group, as its clients need.
 fn check_private(option: &str, file: &Path, is_insecure: bool) -> Result<(), String> {
     // A pipe has no path, and its mode says nothing about who can read it.
     let Some(real) = file.canonicalize().ok().filter(|path| path.is_file()) else {

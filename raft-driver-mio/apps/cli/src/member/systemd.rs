@@ -1,4 +1,5 @@
-//! Sends readiness, status, watchdog, reload and stop notifications to systemd, if NOTIFY_SOCKET is set.
+//! Sends readiness, status, watchdog, reload and stop notifications to systemd, if NOTIFY_SOCKET is
+//! set.
 //!
 //! Errors are ignored: a node must not stop because the service manager does not listen.
 
@@ -17,7 +18,8 @@ use sd_notify::NotifyState;
 
 /// Sends READY now, and STATUS and WATCHDOG from now on.
 ///
-/// READY does not wait for a leader, because units on three hosts that start one after another would deadlock.
+/// READY does not wait for a leader, because units on three hosts that start one after another
+/// would deadlock.
 pub(crate) fn follow(node: &Handle) -> io::Result<()> {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return Ok(());
@@ -38,7 +40,8 @@ pub(crate) fn follow(node: &Handle) -> io::Result<()> {
     Ok(())
 }
 
-/// Sends WATCHDOG only after the node's event loop has responded, so that systemd restarts a hung node.
+/// Sends WATCHDOG only after the node's event loop has responded, so that systemd restarts a hung
+/// node.
 fn feed_watchdog(node: &Handle, interval: Duration) {
     while node.status().is_ok() {
         let _ = notify(&[NotifyState::Watchdog]);
@@ -56,13 +59,15 @@ pub(crate) fn reloading<T>(reload: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Sends READY although the node waits, because systemd would otherwise kill it after `TimeoutStartSec`.
+/// Sends READY although the node waits, because systemd would otherwise kill it after
+/// `TimeoutStartSec`.
 pub(super) fn waiting_for(address: impl Display) {
     let status = format!("waiting for the address {address}");
     let _ = notify(&[NotifyState::Ready, NotifyState::Status(&status)]);
 }
 
-/// Sends WATCHDOG until the result is dropped. This covers the wait for an address and the opening of the files, which has no time limit.
+/// Sends WATCHDOG until the result is dropped. This covers the wait for an address and the opening
+/// of the files, which has no time limit.
 pub(super) fn feed_watchdog_while_starting() -> io::Result<Sender<()>> {
     let (guard, dropped) = channel();
     if let Some(timeout) = sd_notify::watchdog_enabled() {
@@ -80,7 +85,8 @@ pub(crate) fn stopping() {
     let _ = notify(&[NotifyState::Stopping]);
 }
 
-/// Replaces `sd_notify::notify`, which mistakes an abstract socket name (starting with `@`) for a path.
+/// Replaces `sd_notify::notify`, which mistakes an abstract socket name (starting with `@`) for a
+/// path.
 fn notify(states: &[NotifyState]) -> io::Result<()> {
     let name = std::env::var_os("NOTIFY_SOCKET").ok_or(io::ErrorKind::NotFound)?;
     let address = match name.as_encoded_bytes() {

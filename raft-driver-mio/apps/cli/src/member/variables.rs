@@ -1,4 +1,5 @@
-//! Warns about misspelled environment variables, whose options would otherwise silently keep their defaults.
+//! Warns about misspelled environment variables, whose options would otherwise silently keep their
+//! defaults.
 
 use raft_core::NodeId;
 use tracing::warn;

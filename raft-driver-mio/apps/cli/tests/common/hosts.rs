@@ -76,7 +76,8 @@ pub(crate) struct Hosts {
     pub(crate) dir: TempDir,
     ports: Ports,
     count: u64,
-    /// The option for nodes that do not set their own. It is [`super::ELECTION_TIMEOUT`] by default.
+    /// The option for nodes that do not set their own. It is [`super::ELECTION_TIMEOUT`] by
+    /// default.
     pub(crate) election_timeout: &'static str,
 }
 
@@ -136,7 +137,8 @@ impl Hosts {
         options
     }
 
-    /// `raft node` or `raft exec` for node `id`, with `--init` at its first start unless it joins. Its store needs no password.
+    /// `raft node` or `raft exec` for node `id`, with `--init` at its first start unless it joins.
+    /// Its store needs no password.
     pub(crate) fn member(&self, subcommand: &str, id: u64, more: &[&str]) -> Command {
         let mut command = raft([subcommand]);
         command.args(&self.options(id)[1..]).args(more);
@@ -165,7 +167,8 @@ impl Hosts {
         ready((1..=self.count).map(|id| self.start(id, &[])))
     }
 
-    /// Runs `raft node`, which is expected to fail at startup. Returns its exit status and its error message.
+    /// Runs `raft node`, which is expected to fail at startup. Returns its exit status and its
+    /// error message.
     pub(crate) fn refusal(&self, id: u64, more: &[&str]) -> (Option<i32>, String) {
         let output = finish(raft(self.options(id)).args(more));
         (output.status.code(), stderr(&output))
@@ -204,8 +207,8 @@ impl Node {
         }
     }
 
-    /// Waits for a log line that contains all of `parts` and has not been returned before. Several threads write the log, so the line may
-    /// precede those of earlier calls.
+    /// Waits for a log line that contains all of `parts` and has not been returned before. Several
+    /// threads write the log, so the line may precede those of earlier calls.
     pub(crate) fn line(&self, parts: &[&str]) -> String {
         self.lines.take(parts)
     }
@@ -272,7 +275,8 @@ impl Drop for Node {
     }
 }
 
-/// Waits until all nodes handle requests and signals. Two of three can elect a leader before the third has started.
+/// Waits until all nodes handle requests and signals. Two of three can elect a leader before the
+/// third has started.
 pub(crate) fn ready(nodes: impl Iterator<Item = Node>) -> Vec<Node> {
     let nodes: Vec<Node> = nodes.collect();
     for node in &nodes {

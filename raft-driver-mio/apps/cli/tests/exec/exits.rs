@@ -149,7 +149,8 @@ fn a_leader_in_backoff_transfers_leadership_as_soon_as_another_member_can_lead()
     assert_eq!(hosts.written(), failures + "1\n");
 }
 
-// This is how the README runs it. With --once on all members, one failure would take the cluster down.
+// This is how the README runs it. With --once on all members, one failure would take the cluster
+// down.
 #[test]
 fn all_members_survive_a_child_that_fails_once() {
     let hosts = Hosts::new(3);
@@ -269,7 +270,8 @@ fn blocked_log() -> (Stdio, UnixStream) {
 #[test]
 fn a_blocked_log_prevents_no_exit() {
     let hosts = Hosts::new(1);
-    // Only the kernel finds out that this file cannot be executed, after the member has become leader.
+    // Only the kernel finds out that this file cannot be executed, after the member has become
+    // leader.
     let script = hosts.path("script");
     fs::write(&script, "#!/no/such/interpreter\n").expect("a file");
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("a file");

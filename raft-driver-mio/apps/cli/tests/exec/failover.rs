@@ -1,4 +1,5 @@
-//! A leader's prepared transfer is sent once its process and its program are dead, and never before.
+//! A leader's prepared transfer is sent once its process and its program are dead, and never
+//! before.
 //!
 //! A node that acts on a transfer logs the reason `timeout_now`. Where none may be sent, a test
 //! waits for the ordinary election, which takes seconds longer than a sender would.

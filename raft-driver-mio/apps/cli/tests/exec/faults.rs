@@ -1,4 +1,5 @@
-//! The child is dead before another one starts, whatever happens to the supervisor, the keeper and the network.
+//! The child is dead before another one starts, whatever happens to the supervisor, the keeper and
+//! the network.
 
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
@@ -92,8 +93,8 @@ fn a_keeper_whose_socket_is_closed_sends_no_transfer_while_its_supervisor_lives(
     cluster.assert_election();
 }
 
-/// Injects a fault at a leader whose child has been asked to stop, ignores that, and has an hour of stop timeout left. The ledger shows
-/// whether it outlives the lease.
+/// Injects a fault at a leader whose child has been asked to stop, ignores that, and has an hour of
+/// stop timeout left. The ledger shows whether it outlives the lease.
 fn during_a_stop(fault: impl FnOnce(&mut Node)) {
     let hosts = Hosts::new(3);
     let script = "trap 'touch $TEST_LEDGER.asked' TERM; \
@@ -128,7 +129,8 @@ fn the_lease_ends_an_orderly_stop_when_the_leader_is_cut_off() {
     during_a_stop(|leader| _ = client::ask(&leader.state_dir, &Request::Isolate { on: true }));
 }
 
-/// A program with two children, one of which leaves the process group. It writes the process ids to the ledger.
+/// A program with two children, one of which leaves the process group. It writes the process ids to
+/// the ledger.
 const FAMILY: &str = "sleep 10000 & a=$!; setsid sleep 10000 & b=$!; \
                       printf '%s\\n' $$ $a $b > $TEST_LEDGER.new; mv $TEST_LEDGER.new $TEST_LEDGER; wait";
 
@@ -203,8 +205,8 @@ fn earlier_children_of_the_supervisor_are_spared() {
     assert!(!processes.iter().any(|pid| runs(*pid)));
 }
 
-// Unless it had opened the list of children in advance, the keeper would find none, and would wait forever for the one that left the
-// process group.
+// Unless it had opened the list of children in advance, the keeper would find none, and would wait
+// forever for the one that left the process group.
 #[test]
 fn descendants_are_killed_while_no_file_can_be_opened() {
     let hosts = Hosts::new(1);

@@ -99,7 +99,8 @@ fn only_the_checks_of_the_latest_run_decide_whether_its_start_has_failed_in_ci()
         seconds.expect("a delay").parse::<f64>().expect("a number")
     });
     assert_eq!(delays[..2], [1.0, 2.0]);
-    // A run lasts at least one interval, and three other voters each get one and a half times as long.
+    // A run lasts at least one interval, and three other voters each get one and a half times as
+    // long.
     assert!(delays[2] >= 4.5, "{delays:?}");
 }
 

@@ -22,7 +22,8 @@ pub(super) fn hook(hosts: &Hosts, id: u64, name: &str, then: &str) -> String {
          echo \"$json\" >> {ledger}.json\n\
          echo \"{name} $RAFT_NODE_ID $RAFT_EVENT $RAFT_TERM\" >> {ledger}\n{then}\n"
     );
-    // Write the script from another process, because a file that this process has open for writing cannot be executed.
+    // Write the script from another process, because a file that this process has open for writing
+    // cannot be executed.
     let written = Command::new("sh")
         .args(["-c", "printf '%s' \"$1\" > \"$0\" && chmod 700 \"$0\""])
         .args([&path, &script])
@@ -148,7 +149,8 @@ fn a_transfer_waits_for_on_follower_and_the_next_node_starts_at_once() {
     );
 }
 
-// Jobs that checked `raft is-leader` may still be running, so the successor must wait for the kill delay.
+// Jobs that checked `raft is-leader` may still be running, so the successor must wait for the kill
+// delay.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn without_on_follower_the_successor_is_not_told_that_all_work_has_ended_in_ci() {
@@ -176,7 +178,8 @@ fn without_on_follower_the_successor_is_not_told_that_all_work_has_ended_in_ci()
     }
 }
 
-// A job that started during --on-follower would overlap with the successor's work, because the successor does not wait.
+// A job that started during --on-follower would overlap with the successor's work, because the
+// successor does not wait.
 #[test]
 fn the_node_is_not_active_while_on_follower_runs() {
     let hosts = Hosts::new(1);
@@ -357,7 +360,8 @@ fn hooks_can_be_given_in_the_file() {
     wait_for_lines(&hosts, &["leader 1 leader 1"]);
 }
 
-/// A script that starts a service in the hook's process group, and appends its pid to the file `services`.
+/// A script that starts a service in the hook's process group, and appends its pid to the file
+/// `services`.
 fn starts_service(hosts: &Hosts) -> String {
     let file = hosts.path("services");
     format!("sleep 10000 <&- >&- 2>&- & echo $! >> {file}")

@@ -32,7 +32,8 @@ const WAITS: &[i64] = &[
 /// The thread of a keeper is named after /proc/self/exe.
 const KEEPER: &str = "exe";
 
-/// Whether a stopped thread was waiting for work. It then holds no lock, just like a thread that is blocked on the disk.
+/// Whether a stopped thread was waiting for work. It then holds no lock, just like a thread that is
+/// blocked on the disk.
 fn waited(process: Pid, thread: NixPid) -> bool {
     let call = fs::read_to_string(format!("/proc/{process}/task/{thread}/syscall"));
     let call = call.expect("a traced thread");
@@ -51,7 +52,8 @@ pub(super) fn find_thread(process: Pid, name: &str) -> Option<fs::DirEntry> {
     })
 }
 
-/// Suspends a thread, such as `raft-node` or `raft-log`, until this is dropped. It must be dropped on the thread that created it.
+/// Suspends a thread, such as `raft-node` or `raft-log`, until this is dropped. It must be dropped
+/// on the thread that created it.
 struct Stopped(NixPid);
 
 impl Stopped {
@@ -65,7 +67,8 @@ impl Stopped {
         let stop = || {
             ptrace::interrupt(task).expect("it runs");
             stopped.wait().expect("it stops");
-            // A keeper's threads share no lock. Waiting for a busy one could starve it until its supervisor kills it.
+            // A keeper's threads share no lock. Waiting for a busy one could starve it until its
+            // supervisor kills it.
             thread == KEEPER || waited(process, task)
         };
         while !stop() {
@@ -78,7 +81,8 @@ impl Stopped {
         waitpid(self.0, Some(WaitPidFlag::__WALL))
     }
 
-    /// Lets the thread make one system call. Returns its number, and the file of its first argument.
+    /// Lets the thread make one system call. Returns its number, and the file of its first
+    /// argument.
     fn call(&self) -> (i64, Option<PathBuf>) {
         // It stops at the beginning and at the end of a call.
         for _ in 0..2 {
@@ -284,7 +288,8 @@ fn the_data_directory_stays_locked_until_the_log_is_closed() {
 #[test]
 fn a_leader_stays_when_the_disk_of_its_log_hangs_for_an_election_timeout() {
     let hosts = Hosts::new(3);
-    // Another node may be elected after twice this time, which leaves the test one timeout of slack.
+    // Another node may be elected after twice this time, which leaves the test one timeout of
+    // slack.
     let timeout = Duration::from_secs(4);
     let start = |id| {
         hosts.start(

@@ -11,7 +11,8 @@ use super::members::runs;
 use crate::common::hosts::{Hosts, Node, finish, ready};
 use crate::common::{wait_for, wait_until};
 
-/// Its worker is the instance of the ledger. Both ignore SIGIO, which is the kernel's default for the tripwire.
+/// Its worker is the instance of the ledger. Both ignore SIGIO, which is the kernel's default for
+/// the tripwire.
 const WITH_WORKER: &str = "trap '' IO; \"$0\" --exact exec::instance --nocapture & wait";
 /// A check with a worker, which never ends by itself.
 const ENDLESS_CHECK: [&str; 3] = [
@@ -20,14 +21,16 @@ const ENDLESS_CHECK: [&str; 3] = [
     "--health-timeout=1h",
 ];
 
-/// Sends each signal to the supervisor and to its keepers. They are suspended first, so that none can react to the death of another.
+/// Sends each signal to the supervisor and to its keepers. They are suspended first, so that none
+/// can react to the death of another.
 fn strike(member: &Node, supervisor: Signal, keepers: Signal) {
     let mut targets = Vec::from_iter(member.keepers().into_iter().map(|pid| (pid, keepers)));
     targets.insert(0, (member.pid(), supervisor));
     for (process, _) in &targets {
         kill_process(*process, Signal::STOP).expect("it runs");
     }
-    // If the supervisor died first, its stopped keepers could get SIGCONT as an orphaned process group.
+    // If the supervisor died first, its stopped keepers could get SIGCONT as an orphaned process
+    // group.
     for (process, signal) in targets.into_iter().rev() {
         kill_process(process, signal).expect("it runs");
     }

@@ -1,4 +1,5 @@
-//! The ledger is a file to which every child process (instance) writes while it runs. It reveals whether two were active at once.
+//! The ledger is a file to which every child process (instance) writes while it runs. It reveals
+//! whether two were active at once.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -37,8 +38,8 @@ pub(crate) struct Active {
     pub(crate) last: u64,
 }
 
-/// All instances in the order of their terms. Fails if two were active at once, or if a lower term came after a higher
-/// one.
+/// All instances in the order of their terms. Fails if two were active at once, or if a lower term
+/// came after a higher one.
 pub(crate) fn read(path: &Path) -> Vec<Active> {
     let mut all: Vec<Active> = Vec::new();
     let text = fs::read_to_string(path).unwrap_or_default();

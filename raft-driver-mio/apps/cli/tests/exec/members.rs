@@ -32,7 +32,8 @@ impl Hosts {
         self.start_program(id, options, &instance)
     }
 
-    /// Starts a member that already has an unrelated child process, whose pid is written to the file `child`.
+    /// Starts a member that already has an unrelated child process, whose pid is written to the
+    /// file `child`.
     pub(crate) fn start_with_child(&self, id: u64, program: &[&str], child: &str) -> Node {
         let member = self.exec(id, &[]);
         let script = "sleep 10000 <&- >&- 2>&- & echo $! > \"$0\"; exec \"$@\"";

@@ -19,7 +19,8 @@ mod sandbox;
 mod stuck_hooks;
 mod unit;
 
-/// The entry point of the child processes that other tests start. Run as an ordinary test, it does nothing.
+/// The entry point of the child processes that other tests start. Run as an ordinary test, it does
+/// nothing.
 #[test]
 fn instance() {
     ledger::run_instance();

@@ -109,8 +109,8 @@ fn signals_are_forwarded() {
     });
 }
 
-/// Starts a script with two programs, of which one has its own session. After SIGTERM, each works until the file `ledger.go` exists.
-/// Stops the member, and returns once the script is dead.
+/// Starts a script with two programs, of which one has its own session. After SIGTERM, each works
+/// until the file `ledger.go` exists. Stops the member, and returns once the script is dead.
 fn stopping_script(hosts: &Hosts, stop_timeout: &str) -> Node {
     let program = "trap 'echo asked >> $TEST_LEDGER; until [ -e $TEST_LEDGER.go ]; do sleep 0.01; done; \
                    echo saved >> $TEST_LEDGER; exit' TERM; echo $$ >> $TEST_LEDGER.pids; while :; do sleep 0.01; done";
@@ -142,7 +142,8 @@ fn the_stop_signal_reaches_every_place_in_the_process_tree() {
 
 fn reaches_every_place(option: &str) {
     let hosts = Hosts::new(1);
-    // Down to the third level, each process starts one in its group (g), one in a new session (s), and an orphan in a new session (o).
+    // Down to the third level, each process starts one in its group (g), one in a new session (s),
+    // and an orphan in a new session (o).
     let script = r#"
         trap 'echo $1 >> $TEST_LEDGER; exit' TERM
         if [ ${#1} -lt 3 ]; then
@@ -184,8 +185,8 @@ fn the_lease_bounds_the_wait_for_descendants() {
     wait_until("the lease ends", || !pids.iter().any(|pid| runs(*pid)));
 }
 
-/// Each process records every SIGTERM, and exits on SIGUSR1. The main one starts a process in its group, a worker in a new session, and an
-/// orphan in a new session.
+/// Each process records every SIGTERM, and exits on SIGUSR1. The main one starts a process in its
+/// group, a worker in a new session, and an orphan in a new session.
 const FAMILY: &str = r#"
     trap 'echo $1 >> $TEST_LEDGER' TERM
     trap 'is_done=yes' USR1

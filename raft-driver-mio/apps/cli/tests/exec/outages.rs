@@ -13,7 +13,8 @@ use crate::common::wait_until;
 const SAVING: &str = "trap 'echo asked >> $TEST_LEDGER; until [ -e $TEST_LEDGER.go ]; do sleep 0.01; done; \
                       echo saved >> $TEST_LEDGER; exit' TERM; echo start >> $TEST_LEDGER; while :; do sleep 0.01; done";
 
-/// Stops a follower and then a witness. Returns the leader and the witness, once the program is saving its work.
+/// Stops a follower and then a witness. Returns the leader and the witness, once the program is
+/// saving its work.
 fn stop_majority(hosts: &Hosts) -> [Node; 2] {
     let exec = |id| hosts.start_program(id, &["--stop-timeout=1h"], &["sh", "-c", SAVING]);
     let mut members = [exec(1), exec(2), hosts.start(3, &["--witness"])];
@@ -63,20 +64,23 @@ fn a_second_signal_ends_the_wait_and_the_lease_ends_as_usual() {
     leader.wait_for_log("event=program_killed");
 }
 
-/// Starts a node that may not signal the first instance of the cluster's program. `None` without root.
+/// Starts a node that may not signal the first instance of the cluster's program. `None` without
+/// root.
 fn without_kill(hosts: &Hosts, id: u64) -> Option<Node> {
     let first = "echo $$ > \"$0\"; exec $SUDO sleep 300 >&- 2>&-";
     start_without_kill(hosts, id, &[], first)
 }
 
-/// The same, but only a worker of that instance changes its user. The file `pid` then lists the instance and the worker.
+/// The same, but only a worker of that instance changes its user. The file `pid` then lists the
+/// instance and the worker.
 fn with_unkillable_worker(hosts: &Hosts, id: u64, options: &[&str]) -> Option<Node> {
     let first = "$SUDO sleep 300 >&- 2>&- & until grep -q '^Uid:.65532' /proc/$!/status; do sleep 0.01; done; \
          printf '%s\\n' $$ $! > \"$0\"; exec sleep 300";
     start_without_kill(hosts, id, options, first)
 }
 
-/// The first instance runs the script `first`, which must create the file `$0`. `$SUDO` runs a command as another user.
+/// The first instance runs the script `first`, which must create the file `$0`. `$SUDO` runs a
+/// command as another user.
 fn start_without_kill(hosts: &Hosts, id: u64, options: &[&str], first: &str) -> Option<Node> {
     let common = [
         "--stop-timeout=10ms",
@@ -168,7 +172,8 @@ fn a_program_that_exits_and_leaves_a_survivor_makes_its_node_inactive() {
     assert_eq!(member.wait(), Some(137));
 }
 
-/// A survivor has a child in another session, which can be found only once the survivor is dead. `fault` gets the program and the survivor.
+/// A survivor has a child in another session, which can be found only once the survivor is dead.
+/// `fault` gets the program and the survivor.
 fn kills_the_orphan_of_a_survivor(fault: impl FnOnce(&mut Node, Pid, Pid)) {
     let hosts = Hosts::new(1);
     let first = "(setsid sleep 300 & echo $! > \"$0.orphan\"; exec $SUDO sleep 300) >&- 2>&- & \

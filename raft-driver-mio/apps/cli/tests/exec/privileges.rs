@@ -29,7 +29,8 @@ pub(super) fn unprivileged(command: &Command) -> Command {
     under(USER, command)
 }
 
-/// The beginning of a command line that becomes the user 65532, like `sudo -u`. `None` without root, or if setuid files do not work.
+/// The beginning of a command line that becomes the user 65532, like `sudo -u`. `None` without
+/// root, or if setuid files do not work.
 pub(super) fn sudo(hosts: &Hosts) -> Option<String> {
     let path = hosts.path("sudo");
     if !Path::new(&path).exists() {

@@ -150,7 +150,8 @@ fn a_restore_needs_no_lease() {
     wait_for_line(&hosts, "found 50000");
 }
 
-/// The program ignores the stop signal, and its lease outlasts the next leader's attempt to reach its node.
+/// The program ignores the stop signal, and its lease outlasts the next leader's attempt to reach
+/// its node.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_restore_waits_until_the_program_of_a_leader_that_is_cut_off_is_dead_in_ci() {

@@ -1,4 +1,5 @@
-//! Misconfigurations between hosts. The nodes drop the affected datagrams, count them, and log the sender's id and address.
+//! Misconfigurations between hosts. The nodes drop the affected datagrams, count them, and log the
+//! sender's id and address.
 
 use std::collections::BTreeMap;
 use std::fs;

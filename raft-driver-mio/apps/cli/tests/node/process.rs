@@ -264,7 +264,8 @@ fn the_status_names_the_leader() {
     );
 }
 
-/// Sends `text` to a control socket. Returns at most `lines` responses, or fewer if the node closes the connection.
+/// Sends `text` to a control socket. Returns at most `lines` responses, or fewer if the node closes
+/// the connection.
 fn converse(socket: &Path, text: &[u8], lines: usize) -> Vec<serde_json::Value> {
     let mut stream = UnixStream::connect(socket).expect("a control socket");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
@@ -386,7 +387,8 @@ fn a_stale_control_socket_is_replaced() {
 
 #[test]
 fn an_unread_log_does_not_stop_the_node() {
-    // Far more lines than the pipe and the logger's queue hold, in batches whose responses fit into the socket's buffer.
+    // Far more lines than the pipe and the logger's queue hold, in batches whose responses fit into
+    // the socket's buffer.
     const BATCHES: usize = 100;
     const BATCH: usize = 100;
     let hosts = Hosts::new(3);

@@ -4,7 +4,8 @@ use rustix::process::Signal;
 
 use crate::common::hosts::{Hosts, Node, finish, output, raft, stderr};
 
-/// Runs `raft node` with a wrong configuration. Returns one line, or the usage after an option that cannot be parsed.
+/// Runs `raft node` with a wrong configuration. Returns one line, or the usage after an option that
+/// cannot be parsed.
 fn refused(options: &[&str]) -> String {
     let output = finish(raft(["node"]).args(options));
     let words = stderr(&output);

@@ -292,7 +292,8 @@ fn a_credential_of_systemd_is_a_key_file() {
     fs::create_dir(&directory).expect("a directory");
     let file = format!("{directory}/billing");
     fs::copy(hosts.path("key"), &file).expect("a file");
-    // A file that root owns may always be group-readable, so change the owner. This fails, harmlessly, unless the test runs as root.
+    // A file that root owns may always be group-readable, so change the owner. This fails,
+    // harmlessly, unless the test runs as root.
     let _ = std::os::unix::fs::chown(&file, Some(1), None);
     let command = |key_file: &str, mode| {
         fs::set_permissions(&file, fs::Permissions::from_mode(mode)).expect("a mode");

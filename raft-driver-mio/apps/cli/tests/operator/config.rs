@@ -7,7 +7,8 @@ use rustix::process::Signal;
 
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
 
-/// Writes a file for all three nodes. It names no state directory, because all nodes run on this host.
+/// Writes a file for all three nodes. It names no state directory, because all nodes run on this
+/// host.
 fn for_all(hosts: &Hosts) -> String {
     let mut text = format!(
         "cluster = \"shared\"\nkey-file = {:?}\nelection-timeout = \"1s\"\nheartbeat = \"40ms\"\n",
@@ -395,7 +396,8 @@ fn keys_of(subcommand: &str) -> Vec<String> {
     names.filter(|name| name != "config").collect()
 }
 
-/// Whether a command gets past its configuration. To make `raft exec` exit after that, give it a file as its data directory.
+/// Whether a command gets past its configuration. To make `raft exec` exit after that, give it a
+/// file as its data directory.
 #[cfg(target_os = "linux")]
 fn is_accepted(hosts: &Hosts, command: &[&str]) -> bool {
     let mut command = raft(command);
@@ -433,7 +435,8 @@ fn check_config_refuses_just_the_values_that_node_or_exec_refuses_in_ci() {
             let passes = is_accepted(&hosts, &["check-config", start, &directory]);
             let starts = is_accepted(&hosts, &["exec", start, &file, "--", "true"])
                 && is_accepted(&hosts, &["node", start, &directory, "--exit"]);
-            // A node accepts a preferred leader that is not listed, because that may have joined later.
+            // A node accepts a preferred leader that is not listed, because that may have joined
+            // later.
             if passes != starts && (passes || key != "prefer") {
                 wrong.push(format!("{key} = {value}: passes {passes}, starts {starts}"));
             }
@@ -550,7 +553,8 @@ fn block<'a>(text: &'a str, language: &str) -> &'a str {
     rest.split_once("```").expect("its end").0
 }
 
-/// Checks a file whose secrets are in /etc/raft. Its key is a credential that only the service can read.
+/// Checks a file whose secrets are in /etc/raft. Its key is a credential that only the service can
+/// read.
 fn check_installed(hosts: &Hosts, file: &str) -> (Option<i32>, String, String) {
     let text = fs::read_to_string(file).expect("a file");
     assert!(text.contains("kv-password-file = \"/etc/raft/password\""));

@@ -13,7 +13,8 @@ use crate::common::hosts::{Hosts, Node, raft, said};
 use crate::common::skip::skip;
 use crate::common::wait_until;
 
-/// Runs a script and then the member, as process 1 of new namespaces. `None` if this machine allows none.
+/// Runs a script and then the member, as process 1 of new namespaces. `None` if this machine allows
+/// none.
 fn contained(hosts: &Hosts, script: &str, member: &Command) -> Option<Node> {
     let unshare = || {
         let mut command = Command::new("unshare");

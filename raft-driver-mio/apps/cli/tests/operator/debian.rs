@@ -10,7 +10,8 @@ use crate::common::hosts::said;
 const CONFIG: &str = "etc/raft/cluster.toml";
 const DROP_IN: &str = "etc/systemd/system/raft.service.d/own.conf";
 
-/// The error of the package's `preinst` on a host with these files, or `None` if it accepts the upgrade.
+/// The error of the package's `preinst` on a host with these files, or `None` if it accepts the
+/// upgrade.
 fn refusal(from: &str, files: &[(&str, &str)]) -> Option<String> {
     let root = directory();
     for (name, text) in files {

@@ -1,4 +1,5 @@
-//! No command, flag, key, variable, route, metric, log event or JSON field may disappear unnoticed. `interface.txt` lists them.
+//! No command, flag, key, variable, route, metric, log event or JSON field may disappear unnoticed.
+//! `interface.txt` lists them.
 
 use std::fs;
 use std::net::UdpSocket;
@@ -92,7 +93,8 @@ fn released_keys_and_variables_remain() {
     assert_eq!((code, unknown), (Some(0), 1), "{log}");
 }
 
-/// Tests share the environment of their process, so this searches the code of `Settings::from_env` for the names.
+/// Tests share the environment of their process, so this searches the code of `Settings::from_env`
+/// for the names.
 #[test]
 fn released_variables_of_the_library_remain() {
     for (_, name) in released("library variables") {

@@ -126,10 +126,12 @@ fn a_restored_store_is_the_one_of_the_backup() {
         done("5005 keys\n")
     );
     assert_eq!(run(&["backup", &second, &at]), done("5005 keys\n"));
-    // A lifetime counts from its log entry, so a write that waits postpones the expiry. A backup ignores up to a second of that.
+    // A lifetime counts from its log entry, so a write that waits postpones the expiry. A backup
+    // ignores up to a second of that.
     let possible_delays = 1_000..=began.elapsed().as_millis() as i64;
     let [first, second] = [first, second].map(|path| fs::read_to_string(path).expect("a file"));
-    // The last line has a checksum of the others, and the term, which can change between the two backups.
+    // The last line has a checksum of the others, and the term, which can change between the two
+    // backups.
     let [before, after] = [&first, &second].map(|text| text.lines().rev().skip(1).map(split_date));
     assert_eq!(first.lines().count(), second.lines().count());
     for ((entry, date), (restored, restored_date)) in before.zip(after) {

@@ -243,7 +243,8 @@ fn a_rehearsal_at_the_address_of_a_member_says_what_it_is_and_stops_nobody() {
     let (code, text, words) = hosts.ask(3, &["recover", "--yes", "--rehearsal"]);
     assert_eq!(code, Some(0), "{words}");
     assert!(text.contains("another key"), "{text}");
-    // Its term is higher than that of the real members, so both commands by which an operator chooses a survivor say what it is.
+    // Its term is higher than that of the real members, so both commands by which an operator
+    // chooses a survivor say what it is.
     for command in ["verify", "recover"] {
         let (_, text, _) = hosts.ask(3, &[command]);
         assert!(text.contains("from a rehearsal"), "{text}");

@@ -10,8 +10,8 @@ use crate::common::redis::{Client, responses};
 use crate::common::skip::skip;
 use crate::common::wait_until;
 
-/// Makes the root of the control groups show a limit of 128 MiB, in both versions. The real groups stay as they are. An unrelated
-/// mount has a name that is not UTF-8.
+/// Makes the root of the control groups show a limit of 128 MiB, in both versions. The real groups
+/// stay as they are. An unrelated mount has a name that is not UTF-8.
 const SHOW_LIMIT: &str = "mount -t tmpfs none /sys/fs/cgroup; mkdir /sys/fs/cgroup/memory
 echo 134217728 | tee /sys/fs/cgroup/memory.max >/sys/fs/cgroup/memory/memory.limit_in_bytes
 odd=$(printf '/sys/fs/cgroup/\\374'); mkdir $odd; mount -t tmpfs none $odd
@@ -31,7 +31,8 @@ fn start_limited(hosts: &Hosts, id: u64, script: &str) -> Node {
     Node::spawn(command, id, hosts.state_dir(id))
 }
 
-/// Starts three members, of which the first serves clients, and the third sees what `script` shows it.
+/// Starts three members, of which the first serves clients, and the third sees what `script` shows
+/// it.
 fn with_small_member(hosts: &Hosts, script: &str) -> Option<[Node; 3]> {
     let probe = limited(script).arg("true").output();
     if !probe.is_ok_and(|output| output.status.success()) {

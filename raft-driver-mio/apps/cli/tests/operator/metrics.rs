@@ -58,7 +58,8 @@ struct Metrics {
 }
 
 impl Metrics {
-    /// Retries, because most metrics are missing while the event loop is too slow to respond, as on a busy machine.
+    /// Retries, because most metrics are missing while the event loop is too slow to respond, as on
+    /// a busy machine.
     fn of(hosts: &Hosts, node: u64) -> Metrics {
         let mut latest = None;
         wait_until("the loop answers", || {

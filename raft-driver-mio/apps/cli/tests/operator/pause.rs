@@ -3,7 +3,8 @@
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::wait_until;
 
-/// A sole voter needs nobody's vote, so it would be the first to lead before its pause takes effect.
+/// A sole voter needs nobody's vote, so it would be the first to lead before its pause takes
+/// effect.
 #[test]
 fn only_a_persistent_pause_outlasts_restarts_and_resume_ends_it() {
     let hosts = Hosts::new(1);

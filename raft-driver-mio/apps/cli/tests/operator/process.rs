@@ -70,7 +70,8 @@ fn a_signal_ends_any_command_that_is_process_1() {
     }
 }
 
-/// The setting belongs to a whole process, and the tests share one. So Perl makes the system call, which has this number.
+/// The setting belongs to a whole process, and the tests share one. So Perl makes the system call,
+/// which has this number.
 #[test]
 #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
 fn children_inherit_the_operators_setting_for_huge_pages() {

@@ -37,7 +37,8 @@ fn kinds(value: &Value) -> Vec<(&str, &'static str)> {
         .collect()
 }
 
-/// Checks that `value` has exactly these fields, and that the documentation names them. Each type precedes its fields.
+/// Checks that `value` has exactly these fields, and that the documentation names them. Each type
+/// precedes its fields.
 fn assert_fields(value: &Value, expected: &[(&str, &str)]) {
     let mut all: Vec<(&str, &str)> = expected
         .iter()
@@ -309,7 +310,8 @@ fn many_requests_for_reports_send_few_datagrams_in_ci() {
         client::ask(&nodes[0].state_dir, &Request::AskPeers).expect("a response");
     }
     let after = nodes[0].status().expect("a status");
-    // 20 requests per second to each of two peers, and as many datagrams each for heartbeats and for responses.
+    // 20 requests per second to each of two peers, and as many datagrams each for heartbeats and
+    // for responses.
     let seconds = began.elapsed().as_secs() + 2;
     let most = seconds * (2 * 20 + 2 * 20 + 40);
     let sent = after.datagrams_sent - before.datagrams_sent;

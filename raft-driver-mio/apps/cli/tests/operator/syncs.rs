@@ -1,6 +1,8 @@
-//! Traces real processes, and checks that every rename survives a power cut: the file is synced before it, and the directory after it.
+//! Traces real processes, and checks that every rename survives a power cut: the file is synced
+//! before it, and the directory after it.
 //!
-//! The simulator checks the order of the member's writes. It sees neither the system calls behind them, nor files such as backups.
+//! The simulator checks the order of the member's writes. It sees neither the system calls behind
+//! them, nor files such as backups.
 #![cfg(target_os = "linux")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +57,8 @@ impl Call {
     }
 }
 
-/// The calls that have not failed, in the order in which they began. A call takes two lines if another thread's comes in between.
+/// The calls that have not failed, in the order in which they began. A call takes two lines if
+/// another thread's comes in between.
 fn parse(trace: &str) -> Vec<Call> {
     let mut calls = Vec::<Call>::new();
     let mut unfinished = BTreeMap::new();
@@ -147,7 +150,8 @@ fn host() -> Option<Hosts> {
     Some(hosts)
 }
 
-/// Checks the latest trace. So that it cannot pass by seeing nothing, each of `expected` must be a part of a new path.
+/// Checks the latest trace. So that it cannot pass by seeing nothing, each of `expected` must be a
+/// part of a new path.
 fn check_trace(hosts: &Hosts, expected: &[&str]) {
     let renamed = check(&parse(
         &fs::read_to_string(hosts.path("trace")).expect("a trace"),

@@ -42,7 +42,8 @@ impl Manager {
         String::from_utf8_lossy(&buffer[..length]).into_owned()
     }
 
-    /// Waits for a notification with this prefix, and returns all notifications up to and including it.
+    /// Waits for a notification with this prefix, and returns all notifications up to and including
+    /// it.
     fn wait_for(&self, start: &str) -> Vec<String> {
         let mut all = Vec::new();
         loop {

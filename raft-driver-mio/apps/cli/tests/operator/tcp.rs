@@ -27,7 +27,8 @@ fn wait_for_carriers(nodes: &[Node], carrier: impl Fn(u64, u64) -> Carrier) {
     });
 }
 
-/// The proxy passes no UDP, accepts connections while a node is down, checks its health, and hides all source addresses.
+/// The proxy passes no UDP, accepts connections while a node is down, checks its health, and hides
+/// all source addresses.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_cluster_runs_behind_haproxy_in_ci() {

@@ -190,7 +190,8 @@ fn connect(hosts: &Hosts) -> StreamOwned<ClientConnection, TcpStream> {
     StreamOwned::new(session, socket)
 }
 
-/// The client reads only after it has sent more than the sockets hold, so the member's writes block.
+/// The client reads only after it has sent more than the sockets hold, so the member's writes
+/// block.
 #[test]
 #[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn a_long_pipeline_arrives_whole() {

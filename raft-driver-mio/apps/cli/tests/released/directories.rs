@@ -72,7 +72,8 @@ fn assert_same_backup(hosts: &Hosts, id: u64, old: &str) {
             .collect()
     };
     let [mut new, mut old] = [new.as_str(), old].map(entries);
-    // A date follows from the remaining lifetime, which has not run down while the cluster was stored.
+    // A date follows from the remaining lifetime, which has not run down while the cluster was
+    // stored.
     for (new, old) in new.iter_mut().zip(&mut old) {
         // Releases before 0.1.5 name no cluster, and a restore changes it.
         for entry in [&mut *new, &mut *old] {
@@ -84,7 +85,8 @@ fn assert_same_backup(hosts: &Hosts, id: u64, old: &str) {
     assert!(new == old, "the backup of member {id} differs");
 }
 
-/// Compares all keys with their values, expiries and indexes, the change history, and the results of `RAFT ONCE`.
+/// Compares all keys with their values, expiries and indexes, the change history, and the results
+/// of `RAFT ONCE`.
 pub(super) fn assert_whole(hosts: &Hosts, id: u64, release: Release, name: &str) {
     let mut client = Client::of(hosts, id);
     let responses = release.text(&format!("{name}/answers.tsv"));
@@ -159,7 +161,8 @@ fn the_snapshots_of_all_releases_open_whole_in_ci() {
     }
 }
 
-/// Member 4 received a snapshot when it replaced 1. In 0.1.0, member 2 took a snapshot and 3 has only its log.
+/// Member 4 received a snapshot when it replaced 1. In 0.1.0, member 2 took a snapshot and 3 has
+/// only its log.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_cluster_with_changed_members_opens_whole_in_ci() {
@@ -219,7 +222,8 @@ fn stored_directories_and_backups_pass_verification() {
     }
 }
 
-/// Member 3 ran on after the copy was taken. There is no leader, so the counters in the files `disk` are the only evidence.
+/// Member 3 ran on after the copy was taken. There is no leader, so the counters in the files
+/// `disk` are the only evidence.
 #[test]
 fn an_old_copy_is_recognized_by_the_stored_counters() {
     for release in since(V0_1_2) {
@@ -232,7 +236,8 @@ fn an_old_copy_is_recognized_by_the_stored_counters() {
     }
 }
 
-/// One value in the snapshot of member 3 was altered. Each member runs alone, so that no new comparison can find that.
+/// One value in the snapshot of member 3 was altered. Each member runs alone, so that no new
+/// comparison can find that.
 #[test]
 fn a_stored_difference_is_reported() {
     for (release, id) in [

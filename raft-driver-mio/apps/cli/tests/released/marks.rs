@@ -1,6 +1,8 @@
-//! Released clusters with `--auto-scale` (`.ci/freeze`). Nodes 1 to 3 bootstrapped each, 4 is a read replica, and 5 is an extra node.
+//! Released clusters with `--auto-scale` (`.ci/freeze`). Nodes 1 to 3 bootstrapped each, 4 is a
+//! read replica, and 5 is an extra node.
 //!
-//! A release that lost these marks would make the read replica a voter, or keep the extra node for ever.
+//! A release that lost these marks would make the read replica a voter, or keep the extra node for
+//! ever.
 
 use super::directories::assert_whole;
 use super::{Release, V0_1_2, V0_1_3, since};
@@ -38,7 +40,8 @@ const ROLES: [(u64, bool, bool, bool); 5] = [
     (5, true, false, true),
 ];
 
-/// Whether a stored folder has the members' addresses, which the marks follow. `.ci/freeze` uses the port 7400.
+/// Whether a stored folder has the members' addresses, which the marks follow. `.ci/freeze` uses
+/// the port 7400.
 fn has_addresses(release: Release, folder: &str) -> bool {
     let mut files = release.files(folder).into_iter();
     files.any(|(_, bytes)| bytes.windows(5).any(|window| window == b":7400"))
@@ -82,7 +85,8 @@ fn opens_whole(release: Release) {
             });
             assert_whole(&hosts, node.id, release, "marks");
             assert_eq!(roles(node), ROLES, "member {}", node.id);
-            // With --auto, a node that rejected its directory would also end up with the right data.
+            // With --auto, a node that rejected its directory would also end up with the right
+            // data.
             assert!(!hosts.state_dir(node.id).join("aside").exists());
         }
     }

@@ -9,28 +9,33 @@ use crate::reply::{Reply, write_bytes};
 /// When this many bytes are unsent, further commands wait until the client has read some.
 const MAX_UNSENT_BYTES: usize = 64 * 1024;
 
-/// The same limit for pub/sub messages. It is lower, because one message may go to all clients at once.
+/// The same limit for pub/sub messages. It is lower, because one message may go to all clients at
+/// once.
 const MAX_UNSENT_MESSAGE_BYTES: usize = 8 * 1024;
 
 /// The capacity to which the output buffer of an idle client shrinks.
 const IDLE_CAPACITY: usize = 1024;
 
-/// Input is stored in chunks of this size, so that a long pipeline is never moved in memory and is parsed incrementally.
+/// Input is stored in chunks of this size, so that a long pipeline is never moved in memory and is
+/// parsed incrementally.
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// A client that reads no output for this long may be trying to send its whole pipeline first.
 const READ_AHEAD_DELAY: Duration = Duration::from_millis(50);
 
-/// After this long, a client that reads no output and whose input cannot be buffered is considered deadlocked.
+/// After this long, a client that reads no output and whose input cannot be buffered is considered
+/// deadlocked.
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a driver should do about a client that sends input but reads no output. See [`Connection::stall`](super::Connection::stall).
+/// What a driver should do about a client that sends input but reads no output. See
+/// [`Connection::stall`](super::Connection::stall).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stall {
     /// Call `stall` again in a few milliseconds.
     Wait,
-    /// [Receive](super::Connection::receive) more input, although that exceeds the `pipeline` limit.
+    /// [Receive](super::Connection::receive) more input, although that exceeds the `pipeline`
+    /// limit.
     Receive,
     /// Close the socket, because client and server would wait for each other forever.
     Close,
@@ -81,7 +86,8 @@ pub(super) struct Output {
     bytes: Vec<u8>,
     /// How many of `bytes` have been sent.
     sent: usize,
-    /// The remainder of a large message, shared with its other subscribers. `copied` bytes of the first piece are already in `bytes`.
+    /// The remainder of a large message, shared with its other subscribers. `copied` bytes of the
+    /// first piece are already in `bytes`.
     pieces: VecDeque<Bytes>,
     copied: usize,
     stalled_since: Option<Duration>,
@@ -110,7 +116,8 @@ impl Output {
         self.pieces.push_back(piece.into());
     }
 
-    /// Writes a value and returns true, unless the output is full or the value is long enough that a limit may apply.
+    /// Writes a value and returns true, unless the output is full or the value is long enough that
+    /// a limit may apply.
     pub(super) fn write_short(&mut self, value: &[u8]) -> bool {
         let fits = !self.is_full() && value.len() < MAX_UNSENT_BYTES;
         if fits {
@@ -122,7 +129,8 @@ impl Output {
 
     fn reserve(&mut self, mut additional: usize) {
         if self.bytes.len() + additional > self.bytes.capacity().max(IDLE_CAPACITY) {
-            // Grow in one step. Repeated doubling would copy the replies to a pipeline several times.
+            // Grow in one step. Repeated doubling would copy the replies to a pipeline several
+            // times.
             additional = additional.max(MAX_UNSENT_MESSAGE_BYTES.saturating_sub(self.bytes.len()));
         }
         self.bytes.reserve(additional);
@@ -174,7 +182,8 @@ impl Output {
         }
     }
 
-    /// Decides what to do while the socket accepts no output. `free_memory` is how much further input may be buffered.
+    /// Decides what to do while the socket accepts no output. `free_memory` is how much further
+    /// input may be buffered.
     pub(super) fn stall(&mut self, time: Duration, free_memory: usize) -> Stall {
         let waited = time.saturating_sub(*self.stalled_since.get_or_insert(time));
         let has_memory = free_memory >= CHUNK_BYTES;

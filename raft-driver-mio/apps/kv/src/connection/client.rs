@@ -1,4 +1,5 @@
-//! Per-client state, such as authentication and the open transaction, and the commands that change it.
+//! Per-client state, such as authentication and the open transaction, and the commands that change
+//! it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -118,8 +119,8 @@ impl Client {
         Step::done(error)
     }
 
-    /// Remembers a rejected `SELECT` or `WATCH`. Many clients continue after an error, and their next commands must not run in the wrong
-    /// database or without the guard that they asked for.
+    /// Remembers a rejected `SELECT` or `WATCH`. Many clients continue after an error, and their
+    /// next commands must not run in the wrong database or without the guard that they asked for.
     pub(super) fn note_rejected(&mut self, command: &[u8]) {
         self.has_database &= !command.eq_ignore_ascii_case(b"select");
         self.watched.is_broken |= command.eq_ignore_ascii_case(b"watch");
@@ -136,7 +137,8 @@ impl Client {
         let work = match spec.kind {
             Kind::Write(parse) => parse(call).map(|write| match write {
                 Write::Read(read) => Work::Read(read),
-                // Reject it here. A rejected proposal would also fail the commands of other clients in the same batch.
+                // Reject it here. A rejected proposal would also fail the commands of other clients
+                // in the same batch.
                 Write::Raise(_) if shared.has_version_1_member() => Work::Done(TOO_OLD),
                 write => Work::Write(write),
             }),
@@ -218,8 +220,8 @@ impl Client {
         }
     }
 
-    /// Remembers the master when a client first asks for it. If it changes before the client's subscription begins, the client is then
-    /// still told.
+    /// Remembers the master when a client first asks for it. If it changes before the client's
+    /// subscription begins, the client is then still told.
     pub(super) fn note_master(&mut self, call: &Call, shared: &Shared) {
         if self.master.is_none() {
             self.master = Master::current(call.members, shared.leader()).map(Box::new);

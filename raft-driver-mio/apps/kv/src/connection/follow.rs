@@ -21,7 +21,8 @@ const CHANGE_REPLY_BYTES: usize = 96;
 /// An `XREAD` in progress.
 #[derive(Debug)]
 pub(super) struct Follow {
-    /// Each stream, with the last change that the client has seen. `None` stands for `$`, the latest change.
+    /// Each stream, with the last change that the client has seen. `None` stands for `$`, the
+    /// latest change.
     streams: Vec<(Bytes, Option<ChangeId>)>,
     count: usize,
     block: Option<Duration>,
@@ -122,8 +123,8 @@ impl Follow {
         }
     }
 
-    /// Continues the command. Returns `Pending` if it pauses or waits for a change. A client that uses `BLOCK` calls again anyway, so its
-    /// reply is cut off at `share` bytes.
+    /// Continues the command. Returns `Pending` if it pauses or waits for a change. A client that
+    /// uses `BLOCK` calls again anyway, so its reply is cut off at `share` bytes.
     pub(super) fn resume(
         &mut self,
         store: &Store,

@@ -1,7 +1,8 @@
 //! The protocol state of one client connection, without I/O.
 //!
-//! Requests are parsed into a queue of steps. Writes at the front of the queue are proposed as one log entry, and reads are served from the
-//! local state once it is up to date. Replies always leave in the order of their requests.
+//! Requests are parsed into a queue of steps. Writes at the front of the queue are proposed as one
+//! log entry, and reads are served from the local state once it is up to date. Replies always leave
+//! in the order of their requests.
 
 mod buffers;
 mod client;
@@ -45,22 +46,27 @@ const TARGET: &str = "raft_replica::kv::connection";
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Next {
-    /// Wait until this member has applied every entry that is committed at this moment, then call [`Connection::read`].
+    /// Wait until this member has applied every entry that is committed at this moment, then call
+    /// [`Connection::read`].
     Read,
-    /// Call [`Connection::peek`] with this member's current state. A long command needs many such calls, so serve other clients in between.
+    /// Call [`Connection::peek`] with this member's current state. A long command needs many such
+    /// calls, so serve other clients in between.
     Peek,
     /// Propose the command. Then call [`Connection::answer`].
     Propose(Command),
-    /// Send the [output](Connection::output), receive more input, or complete the pending read or proposal.
+    /// Send the [output](Connection::output), receive more input, or complete the pending read or
+    /// proposal.
     Wait,
     /// Close the socket.
     Close,
 }
 
-/// The protocol state of one client connection, without I/O. Commands run in the order in which they were sent.
+/// The protocol state of one client connection, without I/O. Commands run in the order in which
+/// they were sent.
 ///
-/// A driver passes in the bytes that it [receives](Connection::receive), performs the action that [`next`](Connection::next) returns, and
-/// sends the [output](Connection::output). No method blocks, so one thread can serve many connections.
+/// A driver passes in the bytes that it [receives](Connection::receive), performs the action that
+/// [`next`](Connection::next) returns, and sends the [output](Connection::output). No method
+/// blocks, so one thread can serve many connections.
 pub struct Connection {
     requests: Requests,
     client: Client,
@@ -69,7 +75,8 @@ pub struct Connection {
     shared: Arc<Shared>,
     /// How this connection is currently counted in `INFO`.
     counted: Counted,
-    /// Entries have been applied that this client, which follows changes, has not yet been checked against.
+    /// Entries have been applied that this client, which follows changes, has not yet been checked
+    /// against.
     has_changes: bool,
 }
 
@@ -94,7 +101,8 @@ impl Connection {
         Connection::sharing(id, settings, Arc::default())
     }
 
-    /// Creates a connection that shares loaded scripts and `INFO` counters with the member's other connections.
+    /// Creates a connection that shares loaded scripts and `INFO` counters with the member's other
+    /// connections.
     pub fn sharing(id: u64, settings: Arc<Settings>, shared: Arc<Shared>) -> Self {
         shared.counters.connections.add(1);
         shared.counters.connected.add(1);
@@ -134,14 +142,16 @@ impl Connection {
         }
     }
 
-    /// Whether the connection accepts more input. If not, leave the bytes in the socket, so that a fast sender is slowed down instead of
-    /// using memory. See [`stall`](Connection::stall) for the exception.
+    /// Whether the connection accepts more input. If not, leave the bytes in the socket, so that a
+    /// fast sender is slowed down instead of using memory. See [`stall`](Connection::stall) for the
+    /// exception.
     pub fn wants_input(&self) -> bool {
         self.requests.input.len < self.client.limits().pipeline && !self.client.is_closing
     }
 
-    /// Call this when the socket has input but accepts no output. Many libraries send a whole pipeline before they read any reply, so
-    /// backpressure alone would deadlock them. `used` is the total [memory](Connection::memory) of all clients.
+    /// Call this when the socket has input but accepts no output. Many libraries send a whole
+    /// pipeline before they read any reply, so backpressure alone would deadlock them. `used` is
+    /// the total [memory](Connection::memory) of all clients.
     pub fn stall(&mut self, used: usize, now: &Now) -> Stall {
         let free_memory = if self.client.is_authenticated {
             self.client.limits().clients.saturating_sub(used)
@@ -170,9 +180,11 @@ impl Connection {
         self.steps.output.sent(count);
     }
 
-    /// Returns the next action for the driver. After calling any other method, call this until it returns [`Next::Wait`].
+    /// Returns the next action for the driver. After calling any other method, call this until it
+    /// returns [`Next::Wait`].
     ///
-    /// Each [`Next::Read`] and [`Next::Propose`] is returned only once. The client's later commands wait until it has been completed.
+    /// Each [`Next::Read`] and [`Next::Propose`] is returned only once. The client's later commands
+    /// wait until it has been completed.
     pub fn next(&mut self, now: &Now) -> Next {
         if self.task != Task::Nothing {
             return Next::Wait;
@@ -225,8 +237,9 @@ impl Connection {
         }
     }
 
-    /// Fails those writes of the [`Next::Propose`] for which `refusal` returns an error, and returns whether there were any. In that case
-    /// the command must not be proposed, because the remaining writes come in a new one.
+    /// Fails those writes of the [`Next::Propose`] for which `refusal` returns an error, and
+    /// returns whether there were any. In that case the command must not be proposed, because the
+    /// remaining writes come in a new one.
     pub(crate) fn refuse_writes(&mut self, refusal: impl FnMut(&Write) -> Option<Reply>) -> bool {
         let Task::Propose(count) = self.task else {
             return false;
@@ -245,7 +258,8 @@ impl Connection {
         }
         self.task = Task::Nothing;
         let mut steps = 0;
-        // If the client does not read its replies, the remaining commands are served by a later read.
+        // If the client does not read its replies, the remaining commands are served by a later
+        // read.
         while self.steps.first().is_some()
             && !self.steps.output.is_full()
             && steps < STEPS_PER_SLICE
@@ -256,7 +270,8 @@ impl Connection {
         }
     }
 
-    /// Completes a [`Next::Read`] from a wrong state if that is for `INFO` or a forced scan, and returns whether it did.
+    /// Completes a [`Next::Read`] from a wrong state if that is for `INFO` or a forced scan, and
+    /// returns whether it did.
     pub(crate) fn read_if_forced(&mut self, store: &Store, now: &Now) -> bool {
         let is_forced = match self.steps.first() {
             Some(Work::Read(Read::Info(_))) => true,
@@ -289,7 +304,8 @@ impl Connection {
         true
     }
 
-    /// Fails a [`Next::Read`], for example because no leader was found in time. The client receives an error.
+    /// Fails a [`Next::Read`], for example because no leader was found in time. The client receives
+    /// an error.
     pub fn refuse(&mut self, error: &CommandError) {
         if self.task == Task::Read {
             self.task = Task::Nothing;
@@ -304,14 +320,16 @@ impl Connection {
         self.steps.fail_first(error);
     }
 
-    /// Whether the client is waiting for changes. If so, call [`changed`](Connection::changed) when entries are applied.
+    /// Whether the client is waiting for changes. If so, call [`changed`](Connection::changed) when
+    /// entries are applied.
     pub fn follows(&self) -> bool {
         self.client.subscriptions.len() > 0 || self.waits_until().is_some()
     }
 
     /// When the client's wait for a change times out. Call [`next`](Connection::next) at that time.
     ///
-    /// The time is an [uptime](crate::Shared::set_uptime) if the driver sets one, and otherwise cluster time.
+    /// The time is an [uptime](crate::Shared::set_uptime) if the driver sets one, and otherwise
+    /// cluster time.
     pub fn waits_until(&self) -> Option<Duration> {
         self.steps.waits_until()
     }
@@ -342,8 +360,8 @@ impl Connection {
         }
     }
 
-    /// Whether the client is waiting for changes, or is about to. Such a client would mistake a member that has lost
-    /// [contact](crate::Contact) with the cluster for an idle cluster.
+    /// Whether the client is waiting for changes, or is about to. Such a client would mistake a
+    /// member that has lost [contact](crate::Contact) with the cluster for an idle cluster.
     pub fn needs_contact(&self) -> bool {
         self.follows()
             || matches!(
@@ -352,8 +370,8 @@ impl Connection {
             )
     }
 
-    /// Reports that this member no longer receives changes. A blocked `XREAD` fails with an error. A subscriber's connection is
-    /// closed.
+    /// Reports that this member no longer receives changes. A blocked `XREAD` fails with an error.
+    /// A subscriber's connection is closed.
     ///
     /// Returns whether the client is affected. If so, drop its pending read or proposal.
     pub fn cut_off(&mut self, reason: Refusal) -> bool {
@@ -373,8 +391,8 @@ impl Connection {
         true
     }
 
-    /// Closes the connection of a subscriber. Only its pending commands get the error, because some libraries crash on a reply that
-    /// belongs to no command.
+    /// Closes the connection of a subscriber. Only its pending commands get the error, because some
+    /// libraries crash on a reply that belongs to no command.
     fn end(&mut self, error: Reply) {
         while self.steps.first().is_some() {
             self.fail_first(error.clone());
@@ -382,8 +400,9 @@ impl Connection {
         self.close();
     }
 
-    /// Runs no further command, and closes the connection once the output is sent. The commands that have been parsed get an error, unless
-    /// this member is stopping. No proposal may be in flight.
+    /// Runs no further command, and closes the connection once the output is sent. The commands
+    /// that have been parsed get an error, unless this member is stopping. No proposal may be in
+    /// flight.
     pub(crate) fn dismiss(&mut self, reason: Refusal) {
         if reason == Refusal::Stopped {
             self.steps.clear();

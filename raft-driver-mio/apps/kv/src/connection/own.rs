@@ -1,4 +1,5 @@
-//! Commands that depend on neither the store nor the client's state: `CONFIG`, `SCRIPT` and `COMMAND`.
+//! Commands that depend on neither the store nor the client's state: `CONFIG`, `SCRIPT` and
+//! `COMMAND`.
 
 use crate::budget::{Budget, too_large};
 use crate::call::Call;
@@ -8,7 +9,8 @@ use crate::scripts::Scripts;
 use crate::store::matches;
 use crate::table::{COMMANDS, Kind, Spec, find};
 
-/// The maximum size of a `CONFIG GET`, in bytes. It bounds the work, because every pattern is matched against every option.
+/// The maximum size of a `CONFIG GET`, in bytes. It bounds the work, because every pattern is
+/// matched against every option.
 const MAX_CONFIG_GET_BYTES: usize = 8 * 1024;
 
 /// `CONFIG`. Only a transaction can exhaust the budget, and it is then discarded.

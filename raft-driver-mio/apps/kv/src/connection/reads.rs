@@ -1,4 +1,5 @@
-//! Runs commands that read this member's state. Long commands pause, so that they do not starve other clients.
+//! Runs commands that read this member's state. Long commands pause, so that they do not starve
+//! other clients.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -15,7 +16,8 @@ use super::client::Client;
 use super::scan::Search;
 use super::steps::Work;
 
-/// Returns `Pending` for a write, and for a command that pauses or blocks. Adds the work done to `steps`.
+/// Returns `Pending` for a write, and for a command that pauses or blocks. Adds the work done to
+/// `steps`.
 pub(super) fn read(
     work: &mut Work,
     client: &mut Client,
@@ -53,7 +55,8 @@ pub(super) fn read(
             .unwrap_or_else(|error| error),
         Work::Search(search) => return search.resume(store, shared),
         Work::Follow(follow) => {
-            // One change may wake every client, and all their replies must fit into memory together.
+            // One change may wake every client, and all their replies must fit into memory
+            // together.
             let share = limits.clients / 4 / shared.counters.connected.get().max(1) as usize;
             return follow.resume(
                 store,

@@ -21,7 +21,8 @@ use super::steps::{Step, Steps, Work};
 pub(super) struct Requests {
     pub(super) input: Input,
     pub(super) parser: Parser,
-    /// A `HELLO` or `RESET`. It can change the protocol version, so it waits until all earlier commands have been replied to.
+    /// A `HELLO` or `RESET`. It can change the protocol version, so it waits until all earlier
+    /// commands have been replied to.
     held: Option<Arguments>,
 }
 
@@ -100,14 +101,16 @@ impl Requests {
     }
 }
 
-/// Detects an HTTP request. A malicious web page can make a browser send one to a store that is only reachable from the browser's host.
+/// Detects an HTTP request. A malicious web page can make a browser send one to a store that is
+/// only reachable from the browser's host.
 fn is_http(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
 }
 
 fn refuse(client: &mut Client, arguments: &Arguments, error: Reply) -> Step {
     let name = arguments.at(0);
-    // `SELECT 0` would not have changed the database, and a `WATCH` without keys would have guarded nothing.
+    // `SELECT 0` would not have changed the database, and a `WATCH` without keys would have guarded
+    // nothing.
     let is_harmless =
         arguments.len() == 1 || (name.eq_ignore_ascii_case(b"select") && arguments.at(1) == b"0");
     if !is_harmless {
@@ -153,7 +156,8 @@ fn step(
     Step::new(work, arguments.parsed_size())
 }
 
-/// Performs the checks that are common to all commands, such as arity, authentication and size limits.
+/// Performs the checks that are common to all commands, such as arity, authentication and size
+/// limits.
 fn check(client: &Client, arguments: &Arguments) -> Result<&'static Spec, Reply> {
     let spec = find(arguments.at(0)).ok_or_else(|| unknown(arguments))?;
     let length = arguments.len();

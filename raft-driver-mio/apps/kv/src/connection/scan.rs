@@ -1,4 +1,5 @@
-//! `RAFT SCAN` and `KEYS`. Both read the keys in parts, from a copy-on-write view of the state at a single log entry.
+//! `RAFT SCAN` and `KEYS`. Both read the keys in parts, from a copy-on-write view of the state at a
+//! single log entry.
 
 use std::sync::{Arc, Weak};
 use std::task::Poll;
@@ -75,7 +76,8 @@ impl Search {
             pattern,
             cursor: 0,
             found: Vec::new(),
-            // The search pauses and so delays no other client. The limit only keeps it from holding its view for hours.
+            // The search pauses and so delays no other client. The limit only keeps it from holding
+            // its view for hours.
             budget: Budget::new(Some(100 * MAX_STEPS)),
         }
     }

@@ -1,4 +1,5 @@
-//! Redis Sentinel, which lets a client that knows some members find the leader, and follow it through a failover.
+//! Redis Sentinel, which lets a client that knows some members find the leader, and follow it
+//! through a failover.
 
 use crate::call::Call;
 use crate::now::{Leader, Members};
@@ -8,12 +9,13 @@ use crate::store::REDIS_VERSION;
 /// The channel on which a sentinel announces a new master.
 pub(super) const SWITCH_CHANNEL: &[u8] = b"+switch-master";
 
-/// The port through which a client has connected. Some libraries require `ROLE` to say `sentinel` on a sentinel and `master` on the server
-/// that it names, so one port cannot be both for them.
+/// The port through which a client has connected. Some libraries require `ROLE` to say `sentinel`
+/// on a sentinel and `master` on the server that it names, so one port cannot be both for them.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Port {
     Store,
-    /// `offset` is the difference from the store's port, which is assumed to be the same on all members.
+    /// `offset` is the difference from the store's port, which is assumed to be the same on all
+    /// members.
     Sentinel {
         offset: i32,
     },
@@ -34,8 +36,9 @@ impl Master {
 
     /// Returns the message for [`SWITCH_CHANNEL`], if the client's knowledge is outdated.
     ///
-    /// A new leader is announced even if the address stays the same. That happens on a member that does not know the addresses of the
-    /// others, and a client that had its address from the failed member would otherwise stay there.
+    /// A new leader is announced even if the address stays the same. That happens on a member that
+    /// does not know the addresses of the others, and a client that had its address from the failed
+    /// member would otherwise stay there.
     pub(super) fn update(&mut self, members: Option<&Members>, leader: Leader) -> Option<String> {
         let address = members?.addresses.get(members?.leader)?;
         let is_same = leader == self.leader && *address == self.address;

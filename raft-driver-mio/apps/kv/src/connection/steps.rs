@@ -18,15 +18,16 @@ use super::buffers::Output;
 use super::follow::Follow;
 use super::scan::{Scan, Search};
 
-/// The maximum size of the commands that are batched ahead of another request. Together with the largest request they must fit into one log
-/// entry, whatever the `pipeline` limit is.
+/// The maximum size of the commands that are batched ahead of another request. Together with the
+/// largest request they must fit into one log entry, whatever the `pipeline` limit is.
 const MAX_PIPELINE_BATCH_BYTES: usize = 512 * 1024;
 
 /// A command whose reply has not been written to the output yet.
 #[derive(Debug)]
 pub(super) struct Step {
     pub(super) work: Work,
-    /// For a transaction, the replies that the connection produced itself, with their positions in the reply to `EXEC`.
+    /// For a transaction, the replies that the connection produced itself, with their positions in
+    /// the reply to `EXEC`.
     pub(super) own: Vec<(usize, Reply)>,
     pub(super) size: usize,
 }
@@ -127,7 +128,8 @@ impl Steps {
         self.size = 0;
     }
 
-    /// A fast path that replies to `GET`s at the front of the queue without cloning their values. Returns whether it replied to any.
+    /// A fast path that replies to `GET`s at the front of the queue without cloning their values.
+    /// Returns whether it replied to any.
     pub(super) fn reply_to_gets(&mut self, store: &Store) -> bool {
         let keys = self.waiting.iter().map_while(|step| match &step.work {
             Work::Read(Read::Get(key)) => Some(key),
@@ -192,8 +194,9 @@ impl Steps {
         let is_last = self.waiting.back().is_some_and(|step| match &step.work {
             Work::Done(_) | Work::Write(_) => false,
             Work::Read(read) => read.is_local(),
-            // Later commands must wait for these: `EXEC` needs the versions of the watched keys, and some commands are not allowed during a
-            // subscription. None of these goes into the log, so they cannot be batched with a later write.
+            // Later commands must wait for these: `EXEC` needs the versions of the watched keys,
+            // and some commands are not allowed during a subscription. None of these goes into the
+            // log, so they cannot be batched with a later write.
             _ => true,
         });
         !is_last
@@ -217,8 +220,9 @@ impl Steps {
         self.waiting.push_back(step);
     }
 
-    /// Builds one log entry from all commands up to the last write, and returns it with the number of steps that it covers. A read between
-    /// two writes is included, because it must see the first write but not the second. No other read goes into the log.
+    /// Builds one log entry from all commands up to the last write, and returns it with the number
+    /// of steps that it covers. A read between two writes is included, because it must see the
+    /// first write but not the second. No other read goes into the log.
     pub(super) fn command(&self, limits: &Limits) -> (Command, usize) {
         let last = self.waiting.iter().rposition(Step::is_write);
         let count = last.map_or(0, |last| last + 1);
@@ -253,15 +257,16 @@ impl Steps {
                 (Some(Work::Done(reply)), _) => self.finish_first(reply.clone()),
                 (_, Ok(replies)) => match replies.next() {
                     Some(reply) => self.finish_first(reply),
-                    // The entry reached its cost limit before this command ran, so the command is proposed again.
+                    // The entry reached its cost limit before this command ran, so the command is
+                    // proposed again.
                     None => return,
                 },
             }
         }
     }
 
-    /// Rejects those writes of the first `count` steps for which `refusal` returns an error, so that the other steps can still run. Returns
-    /// whether it rejected any.
+    /// Rejects those writes of the first `count` steps for which `refusal` returns an error, so
+    /// that the other steps can still run. Returns whether it rejected any.
     pub(super) fn refuse(
         &mut self,
         count: usize,

@@ -13,7 +13,8 @@ use crate::store::{Change, ChangeId, ChangeRef, Event, Store, matches};
 
 use super::buffers::Output;
 
-/// The memory of a subscription, excluding its name. It also approximates the subscription's size in a reply.
+/// The memory of a subscription, excluding its name. It also approximates the subscription's size
+/// in a reply.
 const SUBSCRIPTION_OVERHEAD: usize = 80;
 
 /// The subscriptions of one client.
@@ -22,14 +23,17 @@ pub(super) struct Subscriptions {
     channels: BTreeSet<Bytes>,
     patterns: BTreeSet<Bytes>,
     pub(super) memory: usize,
-    /// Whether the subscriptions have changed since the service last asked for the client's interests.
+    /// Whether the subscriptions have changed since the service last asked for the client's
+    /// interests.
     pub(super) are_new: bool,
-    /// False if no subscription so far could match a keyspace notification. Key changes are then skipped cheaply.
+    /// False if no subscription so far could match a keyspace notification. Key changes are then
+    /// skipped cheaply.
     wants_events: bool,
     /// The last change that has been fully delivered.
     pub(super) seen: ChangeId,
-    /// Delivery can pause within one change, because it may match many patterns. `done` counts the change's finished messages, and
-    /// `pattern` is the last pattern that the next message has been matched against.
+    /// Delivery can pause within one change, because it may match many patterns. `done` counts the
+    /// change's finished messages, and `pattern` is the last pattern that the next message has been
+    /// matched against.
     done: usize,
     pattern: Option<Bytes>,
 }
@@ -130,7 +134,8 @@ impl Subscriptions {
         Reply::Several(replies.collect())
     }
 
-    /// Writes some of the new messages to `output`. Returns whether all have been written, or an error that closes the connection.
+    /// Writes some of the new messages to `output`. Returns whether all have been written, or an
+    /// error that closes the connection.
     pub(super) fn send(
         &mut self,
         store: &Store,

@@ -31,7 +31,8 @@ pub(super) struct Queue {
 pub(super) struct Watched {
     keys: BTreeMap<Key, Version>,
     size: usize,
-    /// A `WATCH` was rejected. Its transaction may already be in the pipeline, and must not run unguarded.
+    /// A `WATCH` was rejected. Its transaction may already be in the pipeline, and must not run
+    /// unguarded.
     pub(super) is_broken: bool,
 }
 
@@ -107,7 +108,8 @@ impl Queue {
                 return Err(discarded(refusal));
             }
             match work {
-                // Abort the whole transaction, because its other commands may rely on the lock that the script checks.
+                // Abort the whole transaction, because its other commands may rely on the lock that
+                // the script checks.
                 Work::Done(error) if spec.name.starts_with("eval") => {
                     return Err(discarded(&error));
                 }

@@ -1,4 +1,5 @@
-//! Lets the service skip a waiting client for the changes that do not concern it, and tells subscribers about a new leader.
+//! Lets the service skip a waiting client for the changes that do not concern it, and tells
+//! subscribers about a new leader.
 
 use super::Connection;
 use super::sentinel::SWITCH_CHANNEL;
@@ -21,7 +22,8 @@ impl Connection {
         }
     }
 
-    /// The changes that the client waits for with `XREAD`, or `None` if they are the same as at the last call.
+    /// The changes that the client waits for with `XREAD`, or `None` if they are the same as at the
+    /// last call.
     pub(crate) fn new_stream_interests(&mut self) -> Option<Vec<Interest>> {
         let Some(follow) = self.steps.blocked() else {
             return Some(Vec::new());
@@ -44,8 +46,9 @@ impl Connection {
         subscribed.into_iter().chain(blocked).min()
     }
 
-    /// Reports that no change up to `id` matches the client's interests, unless [`changed`](Connection::changed) has been called for it.
-    /// Without this, an idle client would fall behind the history of changes, and get an error.
+    /// Reports that no change up to `id` matches the client's interests, unless
+    /// [`changed`](Connection::changed) has been called for it. Without this, an idle client would
+    /// fall behind the history of changes, and get an error.
     pub(crate) fn skip_to(&mut self, id: ChangeId) {
         if self.has_changes {
             return;

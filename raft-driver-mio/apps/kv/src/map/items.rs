@@ -11,7 +11,8 @@ const RANKS_PER_CACHE_LINE: usize = 8;
 /// A node grows by this many items at a time. Doubling would leave a third of the memory unused.
 const GROWTH: usize = 4;
 
-/// A key that is ordered primarily by a number, its rank. A map stores the rank apart from the rest of the key.
+/// A key that is ordered primarily by a number, its rank. A map stores the rank apart from the rest
+/// of the key.
 pub(crate) trait Ranked {
     /// Orders the keys of one rank. The default must be the smallest.
     type Rest: Ord + Clone + Default;
@@ -20,7 +21,8 @@ pub(crate) trait Ranked {
     fn parts(&self) -> (u64, &Self::Rest);
 }
 
-/// Items sorted by key. Their ranks are stored only in a separate array, so a search reads only the items with a matching rank.
+/// Items sorted by key. Their ranks are stored only in a separate array, so a search reads only the
+/// items with a matching rank.
 #[derive(Clone, Debug)]
 // The list comes first, so that it shares a cache line with the reference count of the `Arc`.
 #[repr(C)]
@@ -52,7 +54,8 @@ impl<K: Ord, T> Items<K, T> {
         &self.ranks[..self.len()]
     }
 
-    /// Loads the ranks into the CPU cache. Pass the result to `black_box`, or the loads are optimized away.
+    /// Loads the ranks into the CPU cache. Pass the result to `black_box`, or the loads are
+    /// optimized away.
     #[inline(always)]
     pub(super) fn touch(&self) -> u64 {
         // The array is not aligned, so its end may be in a further line.
@@ -62,7 +65,8 @@ impl<K: Ord, T> Items<K, T> {
         })
     }
 
-    /// Counts the ranks that are less than `rank`. Unlike in a binary search, most loads do not depend on each other.
+    /// Counts the ranks that are less than `rank`. Unlike in a binary search, most loads do not
+    /// depend on each other.
     #[inline(always)]
     pub(super) fn below(&self, rank: u64) -> usize {
         let mut line = 0;

@@ -29,7 +29,8 @@ fn a_consumed_map_releases_the_entries_that_were_visited() {
     assert_eq!((visited, seen), (Ok(()), 5_000));
 }
 
-/// Applies the same changes to a `Map` and a `BTreeMap`. Inserting 0 takes a clone instead, which later changes must not affect.
+/// Applies the same changes to a `Map` and a `BTreeMap`. Inserting 0 takes a clone instead, which
+/// later changes must not affect.
 fn agrees(changes: Vec<(bool, u16, u8)>) -> bool {
     let mut map = Map::<u16, _>::default();
     let mut model = BTreeMap::new();
@@ -61,7 +62,8 @@ fn agrees(changes: Vec<(bool, u16, u8)>) -> bool {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_map_and_its_clones_behave_like_ordered_maps_in_ci() {
-    // A small key range exercises removal and replacement. A large one builds a tree with several levels.
+    // A small key range exercises removal and replacement. A large one builds a tree with several
+    // levels.
     let few: fn(_) -> bool = |mut changes: Vec<(bool, u16, u8)>| {
         changes.iter_mut().for_each(|(_, key, _)| *key %= 50);
         agrees(changes)

@@ -1,8 +1,9 @@
 //! A member's side of a restore.
 //!
-//! The leader learns of the condition `program_survived` only a moment after an isolated or frozen node has returned. Such a node already
-//! says that it is unfit, so a restore waits for 3 s plus eight election timeouts whenever a node is unfit. If the leader then still does
-//! not know why a voter is unfit, the restore warns and continues, as it does for a voter that does not respond.
+//! The leader learns of the condition `program_survived` only a moment after an isolated or frozen
+//! node has returned. Such a node already says that it is unfit, so a restore waits for 3 s plus
+//! eight election timeouts whenever a node is unfit. If the leader then still does not know why a
+//! voter is unfit, the restore warns and continues, as it does for a voter that does not respond.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,12 +25,14 @@ pub struct ProgramGate {
     mark: Option<Bytes>,
     /// No leader of a later term has written `mark`.
     written_by: Term,
-    /// The term of this member's leadership in which `mark` was last known to reflect the entries of all earlier leaders.
+    /// The term of this member's leadership in which `mark` was last known to reflect the entries
+    /// of all earlier leaders.
     current_in: Option<Term>,
     /// Whether any process of the program may be alive on this member.
     runs: bool,
     stop_time: Duration,
-    /// For each node that has recently reported being unfit, the time of its first and of its latest such report.
+    /// For each node that has recently reported being unfit, the time of its first and of its
+    /// latest such report.
     unfit: BTreeMap<NodeId, (Duration, Duration)>,
     /// How long the conditions of an unfit node may take to arrive. Zero until there has been one.
     condition_delay: Duration,
@@ -41,8 +44,8 @@ impl ProgramGate {
         self.stop_time = self.stop_time.saturating_add(time);
     }
 
-    /// Reads the mark. `current_in` is the term of this member's leadership, once a linearizable read has completed in it. Returns whether
-    /// the program may now have to start or stop.
+    /// Reads the mark. `current_in` is the term of this member's leadership, once a linearizable
+    /// read has completed in it. Returns whether the program may now have to start or stop.
     pub fn observe(&mut self, store: &Store, current_in: Option<Term>) -> bool {
         let before = (self.is_closed(), self.current_in);
         self.mark = store.value(&key()).cloned();
@@ -56,12 +59,13 @@ impl ProgramGate {
         self.mark.is_some()
     }
 
-    /// Returns whether the active leader of `term` may start the program. If so, the program counts as running until it has
-    /// [exited](Self::exited).
+    /// Returns whether the active leader of `term` may start the program. If so, the program counts
+    /// as running until it has [exited](Self::exited).
     ///
-    /// A leader that `cannot_commit` never completes a read, but its program may not need the store. It may start if the term shows that
-    /// there was no restore, which raises the term before it writes a key. A bootstrap raises it too, so only a cluster of 0.2.0
-    /// or an earlier release can show that.
+    /// A leader that `cannot_commit` never completes a read, but its program may not need the
+    /// store. It may start if the term shows that there was no restore, which raises the term
+    /// before it writes a key. A bootstrap raises it too, so only a cluster of 0.2.0 or an earlier
+    /// release can show that.
     pub fn start(&mut self, term: Term, cannot_commit: bool) -> bool {
         let is_known = self.current_in == Some(term) || cannot_commit && term.0 < LEAP;
         self.runs = is_known && !self.is_closed();
@@ -73,10 +77,12 @@ impl ProgramGate {
         self.runs = false;
     }
 
-    /// Records the nodes that have just reported being unfit, and returns whether the confirmation must wait for their conditions.
+    /// Records the nodes that have just reported being unfit, and returns whether the confirmation
+    /// must wait for their conditions.
     ///
-    /// A node that returns from a partition responds to a survey at once, but only its next handshake says whether it is unfit because its
-    /// program has outlived the kill. The wait allows for one lost handshake.
+    /// A node that returns from a partition responds to a survey at once, but only its next
+    /// handshake says whether it is unfit because its program has outlived the kill. The wait
+    /// allows for one lost handshake.
     pub fn awaits_conditions(
         &mut self,
         unfit: impl IntoIterator<Item = NodeId>,
@@ -96,10 +102,11 @@ impl ProgramGate {
     }
 
     /// What a leader must respond, if a restore waits for that. `took_over` is its term, once the
-    /// [work of earlier leaders has ended](raft_replica::member::Tenure::may_start). Find that out after the latest call of
-    /// [`observe`](Self::observe).
+    /// [work of earlier leaders has ended](raft_replica::member::Tenure::may_start). Find that out
+    /// after the latest call of [`observe`](Self::observe).
     pub fn response(&self, took_over: Option<Term>) -> Option<Response> {
-        // A deposed leader must not confirm what its successor has committed beside a running program.
+        // A deposed leader must not confirm what its successor has committed beside a running
+        // program.
         let is_alone = took_over >= Some(self.written_by);
         let id = self.mark.as_ref()?.strip_prefix(b"requested ")?;
         Some(Response {
@@ -119,7 +126,8 @@ pub struct Response {
 }
 
 impl Response {
-    /// The command to propose. `doubtful` finds the voters that may run a release which ignores the mark.
+    /// The command to propose. `doubtful` finds the voters that may run a release which ignores the
+    /// mark.
     pub fn command(self, doubtful: impl FnOnce() -> Vec<NodeId>) -> Command {
         let id = self.id;
         let value = if self.has_stopped {

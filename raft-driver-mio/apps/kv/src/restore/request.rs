@@ -4,17 +4,20 @@ use std::time::Duration;
 
 use super::{ACCEPTS_SECONDS, MARK};
 
-/// For how many milliseconds the program stays stopped if a restore is interrupted before its first key.
+/// For how many milliseconds the program stays stopped if a restore is interrupted before its first
+/// key.
 const LIFETIME_MILLIS: &str = "15000";
-/// Each poll is a write, and their number measures the time. A restore waits twice, for a fraction of a second.
+/// Each poll is a write, and their number measures the time. A restore waits twice, for a fraction
+/// of a second.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// After this many polls without a response, the leader does not know the mark. Each poll commits an entry, as a response would, so neither
-/// an election nor a slow disk uses them up.
+/// After this many polls without a response, the leader does not know the mark. Each poll commits
+/// an entry, as a response would, so neither an election nor a slow disk uses them up.
 const MAX_UNANSWERED_POLLS: u32 = 100;
 /// How much longer than the leader's stop time a request waits.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Has the program stopped. Send each [command](Request::command), and pass on its [reply](Request::replied) until there is an outcome.
+/// Has the program stopped. Send each [command](Request::command), and pass on its
+/// [reply](Request::replied) until there is an outcome.
 #[derive(Debug)]
 pub struct Request {
     random: u64,
@@ -56,7 +59,8 @@ pub enum Outcome {
 }
 
 impl Request {
-    /// A request whose mark expires soon after the outcome. No other request may have the same `random` number.
+    /// A request whose mark expires soon after the outcome. No other request may have the same
+    /// `random` number.
     pub fn temporary(random: u64) -> Request {
         Request {
             random,
@@ -89,7 +93,8 @@ impl Request {
         self.value("restoring")
     }
 
-    /// The command that lets the program start again. It replies with 1 if the mark has lasted until then.
+    /// The command that lets the program start again. It replies with 1 if the mark has lasted
+    /// until then.
     pub fn release(&self) -> Vec<String> {
         words(&["DELEX", MARK, "IFEQ", &self.mark()])
     }

@@ -1,5 +1,5 @@
-//! Translates the scripts with which django-redis increments a counter. If they are refused, it reads and then writes, and loses
-//! increments.
+//! Translates the scripts with which django-redis increments a counter. If they are refused, it
+//! reads and then writes, and loses increments.
 
 use crate::call::{Call, Parsed};
 use crate::command::{Expiry, Returns, Set, When, Write};
@@ -8,7 +8,8 @@ use crate::reply::Reply;
 use super::lock::position;
 use super::value::Input;
 
-/// The value that a missing key has during the transaction. It is no number, and random, so that no client stores it.
+/// The value that a missing key has during the transaction. It is no number, and random, so that no
+/// client stores it.
 const PLACEHOLDER: &[u8] = b"\xff\x9e\x1c\xd7\x52\xb3\x08\xe6\x7a\xc1\x35\xf4\x8d\x60\xab\x29";
 
 /// `EVAL script 1 key increment`
@@ -21,8 +22,9 @@ pub(super) fn write(creates_key: bool, call: &Call) -> Parsed<Write> {
     if creates_key {
         return Ok(add);
     }
-    // The log has no conditional increment, and a new kind of write would keep a cluster from going back to the previous release. So a
-    // placeholder makes the increment of a missing key fail, and is then deleted again.
+    // The log has no conditional increment, and a new kind of write would keep a cluster from going
+    // back to the previous release. So a placeholder makes the increment of a missing key fail, and
+    // is then deleted again.
     let block = Write::Set(Set {
         key: key.clone(),
         value: PLACEHOLDER.into(),

@@ -1,5 +1,6 @@
-//! Scripts that are identified by their SHA-1, so `EVALSHA` works without loading them. The recogniser supports neither the counters of
-//! django-redis nor the loops of redlock, so this table is the only way to accept them.
+//! Scripts that are identified by their SHA-1, so `EVALSHA` works without loading them. The
+//! recogniser supports neither the counters of django-redis nor the loops of redlock, so this table
+//! is the only way to accept them.
 
 use crate::call::{Call, Parsed};
 use crate::command::{Expiry, Only, When, Write};
@@ -22,7 +23,8 @@ pub(super) enum Action {
     Release,
 }
 
-/// The scripts of the PyPI packages redis and valkey (3.5 to 8.2), and of the npm package redlock (4 and 5).
+/// The scripts of the PyPI packages redis and valkey (3.5 to 8.2), and of the npm package redlock
+/// (4 and 5).
 static LOCKS: &[(&[u8], Action)] = &[
     // redis and valkey
     (b"c3f8721cbb97f72bc19e972846bd7aaf91901658", Action::Release),
@@ -40,7 +42,8 @@ static LOCKS: &[(&[u8], Action)] = &[
     (b"e4612211c9f8f51c257e26e056b0a654b3187242", Action::Release),
 ];
 
-/// The scripts of the PyPI package django-redis (4.12 to 7.0), and whether they create a missing key.
+/// The scripts of the PyPI package django-redis (4.12 to 7.0), and whether they create a missing
+/// key.
 static COUNTERS: &[(&[u8], bool)] = &[
     (b"f4a7da3e5d8ea3b46642af08427151cae0190400", false),
     (b"4d15273b16b10c15e1d9202cbe93c959ab7d250b", true),

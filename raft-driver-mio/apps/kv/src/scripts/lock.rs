@@ -1,7 +1,8 @@
 //! Translates a lock script into ordinary commands.
 //!
-//! A lock script compares a key with a token, and then deletes the key or extends its expiry. A table can therefore describe the script
-//! completely: one effect, and one return value for each state of the lock.
+//! A lock script compares a key with a token, and then deletes the key or extends its expiry. A
+//! table can therefore describe the script completely: one effect, and one return value for each
+//! state of the lock.
 
 use crate::bytes::Key;
 use crate::call::{Call, Parsed};
@@ -82,7 +83,8 @@ impl Lock {
         })
     }
 
-    /// Builds a transaction from commands that every store version supports. The first two report the state of the lock to [`translate`].
+    /// Builds a transaction from commands that every store version supports. The first two report
+    /// the state of the lock to [`translate`].
     pub(super) fn write(&self, call: &Call) -> Parsed<Write> {
         let key: Key = call.key(position(self.key, call)?);
         let value = call.bytes(position(self.token, call)?);
@@ -102,7 +104,8 @@ impl Lock {
             only,
             get,
         };
-        // An expiry is never earlier than itself, so this changes nothing and only compares the token.
+        // An expiry is never earlier than itself, so this changes nothing and only compares the
+        // token.
         let is_held = expire(Expiry::Keep, Only::Earlier, true);
         let change = match table.effect {
             Effect::Delete => Write::Delete {

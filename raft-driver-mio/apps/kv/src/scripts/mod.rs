@@ -1,7 +1,7 @@
 //! Support for the Lua scripts of lock libraries, and for the counters of django-redis.
 //!
-//! The store does not run Lua. The member that receives a script recognises it, and proposes ordinary commands with the same
-//! effect. Any other script is rejected.
+//! The store does not run Lua. The member that receives a script recognises it, and proposes
+//! ordinary commands with the same effect. Any other script is rejected.
 
 mod counter;
 mod known;

@@ -1,7 +1,7 @@
 //! Evaluates a script symbolically for one state of the lock.
 //!
-//! The supported subset of Lua has conditions, local variables and a few calls. It has no loops, tables or functions, so each token is read
-//! only once.
+//! The supported subset of Lua has conditions, local variables and a few calls. It has no loops,
+//! tables or functions, so each token is read only once.
 
 use super::tokens::Token;
 use super::value::{Input, Recognised, Situation, Value};
@@ -41,7 +41,8 @@ pub(super) fn evaluate<'a>(
     }
 }
 
-/// A recursive-descent evaluator. The `runs` parameter of its methods is false inside a branch that is parsed but not taken.
+/// A recursive-descent evaluator. The `runs` parameter of its methods is false inside a branch that
+/// is parsed but not taken.
 struct Reader<'a, 's, 'r> {
     tokens: &'a [Token<'a>],
     situation: &'s mut Situation<'r>,
@@ -274,7 +275,8 @@ impl<'a> Reader<'a, '_, '_> {
     }
 }
 
-/// The truth value of a condition. Testing an input is rejected: it is false only if the caller omits it, which no situation models.
+/// The truth value of a condition. Testing an input is rejected: it is false only if the caller
+/// omits it, which no situation models.
 fn truth(value: Value, runs: bool) -> Recognised<bool> {
     match value {
         Value::Input(_) | Value::Scaled(..) if runs => Err("it has optional arguments".into()),

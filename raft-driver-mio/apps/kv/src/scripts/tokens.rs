@@ -59,7 +59,8 @@ pub(super) fn tokens(script: &[u8]) -> Option<Vec<Token<'_>>> {
     }
 }
 
-/// If `text` starts with a long bracket such as `[[` or `[=[`, returns the matching closing bracket.
+/// If `text` starts with a long bracket such as `[[` or `[=[`, returns the matching closing
+/// bracket.
 fn long_bracket(text: &str) -> Option<String> {
     let inner = text.strip_prefix('[')?;
     let rest = inner.trim_start_matches('=');

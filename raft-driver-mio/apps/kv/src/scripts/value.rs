@@ -1,4 +1,5 @@
-//! Symbolic values: what a script's expressions evaluate to for one state of the lock, while its keys and arguments are unknown.
+//! Symbolic values: what a script's expressions evaluate to for one state of the lock, while its
+//! keys and arguments are unknown.
 
 use crate::reply::Reply;
 

@@ -14,17 +14,19 @@ use raft_driver_mio::status::{PeerStatus, Status};
 use super::tls;
 use crate::Members;
 
-/// The store's password, certificate and advertised addresses. They [can be replaced](super::Server::replace_access) while the server runs.
+/// The store's password, certificate and advertised addresses. They [can be
+/// replaced](super::Server::replace_access) while the server runs.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Access {
-    /// The password of the user `default`. It is required, unless the server listens on loopback and the node is
-    /// [`insecure`](raft_driver_mio::Settings::insecure).
+    /// The password of the user `default`. It is required, unless the server listens on loopback
+    /// and the node is [`insecure`](raft_driver_mio::Settings::insecure).
     pub password: Option<String>,
     pub(super) tls: Option<tls::Config>,
     /// The address at which clients reach each member's store. `SENTINEL` responses contain these.
     ///
-    /// If this is empty, members that use the same UDP port as this one are assumed to use the same store port too.
+    /// If this is empty, members that use the same UDP port as this one are assumed to use the same
+    /// store port too.
     pub addresses: BTreeMap<NodeId, PeerAddress>,
 }
 
@@ -39,11 +41,13 @@ impl fmt::Debug for Access {
 }
 
 impl Access {
-    /// Requires clients to use TLS 1.3. `chain` is the certificate followed by its chain, and `key` is its private key, both in PEM format.
+    /// Requires clients to use TLS 1.3. `chain` is the certificate followed by its chain, and `key`
+    /// is its private key, both in PEM format.
     ///
     /// # Errors
     ///
-    /// A certificate is invalid or incomplete, the key is invalid or of an unsupported type, or they do not match.
+    /// A certificate is invalid or incomplete, the key is invalid or of an unsupported type, or
+    /// they do not match.
     pub fn set_certificate(&mut self, chain: &str, key: &str) -> io::Result<()> {
         let certificate = tls::Certificate::read(chain, key).map_err(io::Error::other)?;
         self.tls = Some(certificate.into());
@@ -59,7 +63,8 @@ impl Access {
             .min()
     }
 
-    /// The period in which each certificate of the [chain](Access::chain) is valid, or `None` if its dates cannot be read.
+    /// The period in which each certificate of the [chain](Access::chain) is valid, or `None` if
+    /// its dates cannot be read.
     pub fn validity(&self) -> &[Option<RangeInclusive<SystemTime>>] {
         self.tls.as_ref().map_or(&[], |tls| &tls.validity)
     }
@@ -69,7 +74,8 @@ impl Access {
         self.tls.as_ref().map_or(&[], |tls| &tls.chain)
     }
 
-    /// Converts the certificates of a PEM text to DER, by the same rules as the server. A client can read those that it trusts with this.
+    /// Converts the certificates of a PEM text to DER, by the same rules as the server. A client
+    /// can read those that it trusts with this.
     ///
     /// # Errors
     ///
@@ -102,11 +108,12 @@ impl Access {
         }
     }
 
-    /// The members whose store addresses are known, starting with this one. If the leader is not among them, this member is advertised
-    /// instead.
+    /// The members whose store addresses are known, starting with this one. If the leader is not
+    /// among them, this member is advertised instead.
     pub(super) fn members(&self, status: Status, listen: SocketAddr) -> Members {
         let ip = listen.ip();
-        // If the store listens on a different interface than the node, the peers' addresses say nothing about their stores.
+        // If the store listens on a different interface than the node, the peers' addresses say
+        // nothing about their stores.
         let is_beside_node =
             ip.is_unspecified() || ip == status.listen.ip() || status.listen.ip().is_unspecified();
         let may_infer = self.addresses.is_empty() && is_beside_node && !ip.is_loopback();

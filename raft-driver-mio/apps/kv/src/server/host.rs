@@ -1,4 +1,5 @@
-//! Adapts [`Replicated`] to the service's [`Host`] trait, using futures that wake the service's thread.
+//! Adapts [`Replicated`] to the service's [`Host`] trait, using futures that wake the service's
+//! thread.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};

@@ -31,8 +31,9 @@ const FROM_INFO: [(&str, &str, &str); 21] = [
 ];
 
 impl Server {
-    /// Returns the store's metrics, to be appended to [those of the node](raft_driver_mio::Handle::metrics). This never blocks. The values
-    /// are refreshed once a second.
+    /// Returns the store's metrics, to be appended to [those of the
+    /// node](raft_driver_mio::Handle::metrics). This never blocks. The values are refreshed once a
+    /// second.
     #[must_use]
     pub fn metrics(&self) -> String {
         let statistics = self.signal.statistics().clone();

@@ -1,4 +1,5 @@
-//! Serves the store on real sockets. The [`Service`](crate::Service) makes all decisions, and runs on the state machine's thread.
+//! Serves the store on real sockets. The [`Service`](crate::Service) makes all decisions, and runs
+//! on the state machine's thread.
 
 mod access;
 mod host;
@@ -21,14 +22,15 @@ pub use access::Access;
 use crate::{Limits, Settings, Shared, Store};
 use sockets::{Signal, Sockets};
 
-/// The connection limit of [`serve`]. Each idle connection uses a file descriptor and about a kilobyte.
+/// The connection limit of [`serve`]. Each idle connection uses a file descriptor and about a
+/// kilobyte.
 pub const CONNECTIONS: usize = 10_000;
 
 /// File descriptors reserved for the log and the network.
 const RESERVED_FILES: u64 = 200;
 
-/// A running server. It stops when it is dropped, or when its member stops. It first replies to the requests that it has received, which
-/// takes at most a second.
+/// A running server. It stops when it is dropped, or when its member stops. It first replies to the
+/// requests that it has received, which takes at most a second.
 #[derive(Debug)]
 #[must_use = "the server stops when it is dropped"]
 pub struct Server {
@@ -53,12 +55,13 @@ impl Server {
         &self.shared
     }
 
-    /// Also serves clients on a port that identifies itself as a Redis sentinel, for libraries that check this. It has the store's password
-    /// and certificate. A second call replaces the port.
+    /// Also serves clients on a port that identifies itself as a Redis sentinel, for libraries that
+    /// check this. It has the store's password and certificate. A second call replaces the port.
     ///
     /// # Errors
     ///
-    /// The socket cannot be registered, or it is not on loopback although the store is, and so may lack a password.
+    /// The socket cannot be registered, or it is not on loopback although the store is, and so may
+    /// lack a password.
     pub fn serve_sentinel(&self, listener: StdTcpListener) -> io::Result<()> {
         let address = listener.local_addr()?;
         let store = self.address;
@@ -69,7 +72,8 @@ impl Server {
         self.signal.add_sentinel(listener)
     }
 
-    /// Replaces the password, the certificate and the addresses. Open connections keep the old password and certificate.
+    /// Replaces the password, the certificate and the addresses. Open connections keep the old
+    /// password and certificate.
     ///
     /// # Errors
     ///
@@ -92,8 +96,9 @@ impl Drop for Server {
 ///
 /// # Errors
 ///
-/// Fails if a socket, a thread or an `epoll` instance cannot be created. Also fails without a password, unless the address is on
-/// loopback and the node is [`insecure`](raft_driver_mio::Settings::insecure).
+/// Fails if a socket, a thread or an `epoll` instance cannot be created. Also fails without a
+/// password, unless the address is on loopback and the node is
+/// [`insecure`](raft_driver_mio::Settings::insecure).
 pub fn serve(
     listener: StdTcpListener,
     store: Replicated<Store>,

@@ -33,13 +33,14 @@ const WAKER: Token = Token(2);
 /// What the system calls here are for.
 const SERVE: &str = "serve the store's clients";
 
-/// How often to refresh the member list and the statistics, and to retry connections that could not be accepted for lack of file descriptors.
+/// How often to refresh the member list and the statistics, and to retry connections that could not
+/// be accepted for lack of file descriptors.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The store counts as full if it has no space for a key of this size, such as a lock.
 const SMALL_KEY_BYTES: u64 = 1024;
 
-/// How soon to look again if the node has a new leader, but has not published its status yet, if it waits for its successor, or if
-/// connections wait for a place.
+/// How soon to look again if the node has a new leader, but has not published its status yet, if it
+/// waits for its successor, or if connections wait for a place.
 const STATUS_DELAY: Duration = Duration::from_millis(10);
 
 /// The idle time after which TCP keepalive probes start.
@@ -59,7 +60,8 @@ pub(super) struct Sockets {
     last_token: Token,
     member: Member,
     pub(super) service: Service<Member, Stream>,
-    /// Whether any client has used TLS. The handshake advances during reads, so a writable socket must then trigger a read too.
+    /// Whether any client has used TLS. The handshake advances during reads, so a writable socket
+    /// must then trigger a read too.
     has_tls: bool,
     tls: Arc<tls::Shared>,
     pub(super) signal: Arc<Signal>,
@@ -176,8 +178,8 @@ impl Sockets {
                 Ok(()) | Err(_) => {}
             }
             if self.signal.is_woken.load(Ordering::SeqCst) {
-                // While the flag is set, the results of the first call cause no system call. The second call applies entries that arrived
-                // before the flag was cleared.
+                // While the flag is set, the results of the first call cause no system call. The
+                // second call applies entries that arrived before the flag was cleared.
                 apply();
                 self.signal.is_woken.store(false, Ordering::SeqCst);
                 has_stopped |= !apply();
@@ -196,7 +198,8 @@ impl Sockets {
             may_accept |= self.report_ready(&events) || is_deferring;
             has_stopped |=
                 self.member.has_stopped() || self.signal.is_stopping.load(Ordering::SeqCst);
-            // A leader listens until it has a successor, because the other members name it to their Sentinel clients until then.
+            // A leader listens until it has a successor, because the other members name it to their
+            // Sentinel clients until then.
             let has_other_leader = self
                 .leader
                 .is_some_and(|leader| leader != self.member.store.id());
@@ -216,8 +219,8 @@ impl Sockets {
             if self.has_tls && self.tls.pacing().has_deferred() {
                 wait = Duration::ZERO;
             }
-            // Accept after the turn, which frees the slots of closed connections. A new socket is writable, so the next poll returns at
-            // once.
+            // Accept after the turn, which frees the slots of closed connections. A new socket is
+            // writable, so the next poll returns at once.
             if may_accept && self.member.is_listening {
                 is_deferring = !self.accept_all(started.elapsed());
             }
@@ -248,7 +251,8 @@ impl Sockets {
         *self.signal.statistics() = statistics;
     }
 
-    /// This must precede the closing of connections, or a client's retry could reach this member again.
+    /// This must precede the closing of connections, or a client's retry could reach this member
+    /// again.
     fn stop_listening(&mut self) {
         if std::mem::take(&mut self.member.is_listening) {
             self.listener = None;
@@ -307,7 +311,8 @@ impl Sockets {
         self.service.set_members(members);
     }
 
-    /// Returns false if connections have to wait. The two ports take turns, so that a flood on one leaves places for the other.
+    /// Returns false if connections have to wait. The two ports take turns, so that a flood on one
+    /// leaves places for the other.
     fn accept_all(&mut self, now: Duration) -> bool {
         if let Some(new) = self.signal.sentinel().take() {
             self.sentinel = Some(new);
@@ -373,7 +378,8 @@ fn register(
     token: Token,
     backlog: usize,
 ) -> io::Result<TcpListener> {
-    // After a failover, all clients connect at once. With the standard library's backlog of 128, the rest would wait a second to retry.
+    // After a failover, all clients connect at once. With the standard library's backlog of 128,
+    // the rest would wait a second to retry.
     rustix::net::listen(&listener, backlog.clamp(128, MAX_BACKLOG) as i32)
         .map_err(failed("listen", SERVE))?;
     listener

@@ -6,12 +6,14 @@ use rustix::io::Errno;
 
 /// Whether a read from a client that does not fill its buffer is as good as `WouldBlock`.
 ///
-/// mio guarantees another event only after a call has failed with `WouldBlock`. But epoll(7) documents that a short read is enough, which
-/// saves a system call for each command. That call costs up to 5 % of the store's rate.
+/// mio guarantees another event only after a call has failed with `WouldBlock`. But epoll(7)
+/// documents that a short read is enough, which saves a system call for each command. That call
+/// costs up to 5 % of the store's rate.
 pub(crate) const SHORT_READ_DRAINS: bool = cfg!(target_os = "linux");
 
-/// macOS rejects `setsockopt` once the peer has closed the connection, although its last bytes can still be read. No call on such a socket
-/// blocks, so it needs no options, and this ignores the error.
+/// macOS rejects `setsockopt` once the peer has closed the connection, although its last bytes can
+/// still be read. No call on such a socket blocks, so it needs no options, and this ignores the
+/// error.
 pub(crate) fn unless_closed(result: Result<(), impl Into<io::Error>>) -> io::Result<()> {
     match result.map_err(Into::into) {
         Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => Ok(()),

@@ -53,8 +53,9 @@ pub(super) struct Stream {
 
 struct Tls {
     session: ServerConnection,
-    /// The number of plaintext bytes that were encrypted but not yet reported as written. The service never flushes, so they are reported
-    /// only once the socket has accepted all of them. Until then, the service passes them in again.
+    /// The number of plaintext bytes that were encrypted but not yet reported as written. The
+    /// service never flushes, so they are reported only once the socket has accepted all of them.
+    /// Until then, the service passes them in again.
     encrypted: usize,
     /// Whether any bytes have been passed to the session.
     has_begun: bool,
@@ -96,7 +97,8 @@ impl Tls {
         loop {
             match self.session.reader().read(buffer) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                // Many clients close without `close_notify`. That is safe, because a truncated command is never executed.
+                // Many clients close without `close_notify`. That is safe, because a truncated
+                // command is never executed.
                 read => return read.or(Ok(0)),
             }
             // Advance the handshake. A full send buffer must not block reading.
@@ -145,7 +147,8 @@ impl Tls {
     }
 }
 
-/// Whether the client has shut down its sending side, although earlier bytes are unread. It can then never finish a handshake.
+/// Whether the client has shut down its sending side, although earlier bytes are unread. It can
+/// then never finish a handshake.
 fn has_left(socket: &TcpStream) -> bool {
     #[cfg(target_os = "linux")]
     const CLOSED: PollFlags = PollFlags::RDHUP;
@@ -161,7 +164,8 @@ impl Read for Stream {
         if tls.is_none() && super::system::SHORT_READ_DRAINS {
             return socket.read(buffer);
         }
-        // Fill the buffer, because the service treats a short read as the end of the available input.
+        // Fill the buffer, because the service treats a short read as the end of the available
+        // input.
         let mut length = 0;
         while length < buffer.len() {
             let read = match tls {

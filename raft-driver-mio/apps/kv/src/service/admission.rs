@@ -1,4 +1,5 @@
-//! Decides which connections a service takes at its limit. Clients without the password cannot keep out those that have it.
+//! Decides which connections a service takes at its limit. Clients without the password cannot keep
+//! out those that have it.
 
 use std::io::{Read, Write};
 use std::net::IpAddr;
@@ -17,8 +18,8 @@ const TARGET: &str = "raft_replica::kv::service::admission";
 /// How long a client has for its TLS handshake and `AUTH` while others wait for its place.
 const LOGIN_TIME: Duration = Duration::from_millis(500);
 
-/// Refusals are reported once they have gone on for this long, and until there has been none for as long. A burst of clients after a
-/// failover is shorter.
+/// Refusals are reported once they have gone on for this long, and until there has been none for as
+/// long. A burst of clients after a failover is shorter.
 const REFUSAL_TIME: Duration = Duration::from_secs(10);
 
 /// The recent connections that were refused.
@@ -43,11 +44,12 @@ impl Refusals {
 }
 
 impl<H: Host, S: Read + Write> Service<H, S> {
-    /// Adds a client, or rejects it if the connection limit is reached. `id` must not have been used before. If this member listens on all
-    /// addresses, `reached` is the local address that the client connected to.
+    /// Adds a client, or rejects it if the connection limit is reached. `id` must not have been
+    /// used before. If this member listens on all addresses, `reached` is the local address that
+    /// the client connected to.
     ///
-    /// At the limit, a client that has not authenticated is disconnected instead, the lowest id first. Otherwise anyone could lock out the
-    /// clients that have the password.
+    /// At the limit, a client that has not authenticated is disconnected instead, the lowest id
+    /// first. Otherwise anyone could lock out the clients that have the password.
     pub fn accept(&mut self, id: usize, mut socket: S, reached: Option<IpAddr>) {
         let most = self.load.max_connections;
         if self.clients.len() >= most && !self.evict_unauthenticated() {
@@ -69,8 +71,9 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.ready.push(id);
     }
 
-    /// Like [`accept`](Service::accept), for a client on a port that identifies itself as a sentinel, and serves no keys. `port_offset` is
-    /// that port's number minus the store's. `SENTINEL SENTINELS` assumes the same offset on the other members.
+    /// Like [`accept`](Service::accept), for a client on a port that identifies itself as a
+    /// sentinel, and serves no keys. `port_offset` is that port's number minus the store's.
+    /// `SENTINEL SENTINELS` assumes the same offset on the other members.
     pub fn accept_sentinel(
         &mut self,
         id: usize,
@@ -85,8 +88,9 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
-    /// Whether new connections should wait in the listener's backlog for now. Otherwise clients without the password that keep reconnecting
-    /// would displace each real one before its `AUTH` arrives.
+    /// Whether new connections should wait in the listener's backlog for now. Otherwise clients
+    /// without the password that keep reconnecting would displace each real one before its `AUTH`
+    /// arrives.
     pub fn awaits_login(&self, now: Duration) -> bool {
         let is_recent =
             |client: &Client<S>| client.first_served.is_none_or(|at| now < at + LOGIN_TIME);
@@ -96,7 +100,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
                 .is_some_and(|(_, client)| is_recent(client))
     }
 
-    /// Notes a connection that could not be accepted, for example because the driver has no file descriptor left.
+    /// Notes a connection that could not be accepted, for example because the driver has no file
+    /// descriptor left.
     pub fn count_refusal(&mut self) {
         self.refusals.has_new = true;
     }

@@ -1,5 +1,5 @@
-//! Batches the commands of several clients into one proposal, and their reads into one linearizable read. A batch costs little more than a
-//! single command.
+//! Batches the commands of several clients into one proposal, and their reads into one linearizable
+//! read. A batch costs little more than a single command.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem::take;
@@ -17,16 +17,20 @@ use crate::shared::Shared;
 /// How long a command or read waits for a leader. An election takes about a second.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The longest time for which commands are held back for the next batch while a proposal is in flight.
+/// The longest time for which commands are held back for the next batch while a proposal is in
+/// flight.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(10);
 
-/// A batch of this many bytes accepts no further commands, and is proposed without waiting for earlier batches.
+/// A batch of this many bytes accepts no further commands, and is proposed without waiting for
+/// earlier batches.
 const MAX_BATCH_BYTES: usize = 256 << 10;
 
-/// This many busy clients or more are split into two groups, so that one group's batch is replicated while the other's sockets are served.
+/// This many busy clients or more are split into two groups, so that one group's batch is
+/// replicated while the other's sockets are served.
 const MIN_CLIENTS_FOR_GROUPS: usize = 16;
 
-/// The minimum size of a group's batch, in bytes. For a smaller one, the additional syncs and packets cost more than the overlap saves.
+/// The minimum size of a group's batch, in bytes. For a smaller one, the additional syncs and
+/// packets cost more than the overlap saves.
 const MIN_GROUP_BYTES: usize = 16 << 10;
 
 /// The writes that clients are waiting for.
@@ -34,7 +38,8 @@ pub(super) struct Writes<H: Host> {
     queued: VecDeque<(usize, Command)>,
     size: usize,
     in_flight: Vec<Batch<H>>,
-    /// The commands that were not proposed because of a shortage of memory. The service takes them back.
+    /// The commands that were not proposed because of a shortage of memory. The service takes them
+    /// back.
     pub(super) withheld: Vec<(usize, Command)>,
     /// The recent peak number of waiting clients.
     busy: usize,
@@ -70,7 +75,8 @@ impl<H: Host> Writes<H> {
         self.queued.push_back((client, command));
     }
 
-    /// Whether there are enough busy clients to form groups, and at least `1 / parts` of them have a queued command.
+    /// Whether there are enough busy clients to form groups, and at least `1 / parts` of them have
+    /// a queued command.
     pub(super) fn has_group(&self, parts: usize) -> bool {
         self.busy >= MIN_CLIENTS_FOR_GROUPS
             && self.size >= MIN_GROUP_BYTES
@@ -95,7 +101,8 @@ impl<H: Host> Writes<H> {
     pub(super) fn propose(&mut self, host: &mut H, now: Duration) {
         while self.next_proposal().is_some_and(|due| due <= now) {
             if !host.has_leader() {
-                // A proposal can only be abandoned as a whole. Separate ones let a client give up without failing the others.
+                // A proposal can only be abandoned as a whole. Separate ones let a client give up
+                // without failing the others.
                 (0..self.queued.len()).for_each(|_| self.propose_first(1, host, now));
                 return;
             }
@@ -125,7 +132,8 @@ impl<H: Host> Writes<H> {
             )
         });
         let (capacity, allowance, refused) = known.unwrap_or((u64::MAX, 0, BTreeSet::new()));
-        // Deletes are batched separately, because a cluster with full disks accepts an entry only if it contains nothing else.
+        // Deletes are batched separately, because a cluster with full disks accepts an entry only
+        // if it contains nothing else.
         let [mut deletions, mut marks, mut others] = <[(Vec<_>, Command); 3]>::default();
         for (at, (client, command)) in self.queued.drain(..count).enumerate() {
             self.size -= command.size();
@@ -143,7 +151,8 @@ impl<H: Host> Writes<H> {
             clients.push((Some(client), command.answers()));
             shared.append(command);
         }
-        // The entry carries the limit, so all members apply it alike, whichever announcements they know.
+        // The entry carries the limit, so all members apply it alike, whichever announcements they
+        // know.
         for (_, shared) in [&mut deletions, &mut others] {
             shared.memory = shared.memory.min(capacity).saturating_add(allowance);
         }
@@ -179,13 +188,14 @@ impl<H: Host> Writes<H> {
                 results.extend(client.map(|client| (client, own)));
             }
         }
-        // If the replies are large, the last commands of a batch do not run. Reverse the order so that those clients go first next time.
+        // If the replies are large, the last commands of a batch do not run. Reverse the order so
+        // that those clients go first next time.
         results.reverse();
         results
     }
 
-    /// Lets each batch that contains a disconnected client time out now. A retry would run that client's command too, so the other clients
-    /// in the batch get an error.
+    /// Lets each batch that contains a disconnected client time out now. A retry would run that
+    /// client's command too, so the other clients in the batch get an error.
     pub(super) fn expire_batches_of_gone_clients(&mut self) {
         for batch in &mut self.in_flight {
             if batch.clients.iter().any(|(client, _)| client.is_none()) {
@@ -200,7 +210,8 @@ impl<H: Host> Writes<H> {
         commands.any(|(owner, _)| *owner == client)
     }
 
-    /// Removes a disconnected client. Its command is not retried, unless it shares a batch with other clients.
+    /// Removes a disconnected client. Its command is not retried, unless it shares a batch with
+    /// other clients.
     pub(super) fn forget(&mut self, host: &mut H, client: usize) {
         self.queued.retain(|(other, _)| *other != client);
         self.withheld.retain(|(other, _)| *other != client);
@@ -219,8 +230,8 @@ impl<H: Host> Writes<H> {
     }
 }
 
-/// The reads that clients are waiting for. A client never joins a read that has already started, because it could miss a write that was
-/// acknowledged in between.
+/// The reads that clients are waiting for. A client never joins a read that has already started,
+/// because it could miss a write that was acknowledged in between.
 pub(super) struct Reads<H: Host> {
     queued: Vec<usize>,
     /// The reads that have started, oldest first.

@@ -53,9 +53,10 @@ pub(super) struct Client<S> {
     reached: Option<IpAddr>,
 }
 
-/// TCP does not tell a client that has given up from one that has only shut down its sending side, or that wants no replies. The commands
-/// of the latter two must run. But those of the first must not start much later, when they would overwrite newer values. So the end of the
-/// input counts as giving up only if the member then stays without a leader.
+/// TCP does not tell a client that has given up from one that has only shut down its sending side,
+/// or that wants no replies. The commands of the latter two must run. But those of the first must
+/// not start much later, when they would overwrite newer values. So the end of the input counts as
+/// giving up only if the member then stays without a leader.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Presence {
     Open,
@@ -75,7 +76,8 @@ pub(super) enum Served {
     /// The client waits until the member has [caught up](Client::caught_up).
     Reads,
     Closed,
-    /// The client reads no replies, and buffering more of its pipeline would exceed the `clients` limit.
+    /// The client reads no replies, and buffering more of its pipeline would exceed the `clients`
+    /// limit.
     Stuck,
 }
 
@@ -118,7 +120,8 @@ impl<S: Read + Write> Client<S> {
             self.connection.has_requests() || self.has_input && !self.is_input_assumed;
     }
 
-    /// Call this once per sweep. Returns whether the client is presumed gone, because it was stranded at the previous sweep too.
+    /// Call this once per sweep. Returns whether the client is presumed gone, because it was
+    /// stranded at the previous sweep too.
     pub(super) fn is_gone(&mut self, has_leader: bool) -> bool {
         let is_blocked = self.is_waiting || self.connection.waits_until().is_some();
         let before = self.presence;
@@ -130,7 +133,8 @@ impl<S: Read + Write> Client<S> {
         before == Presence::Stranded && self.presence == Presence::Stranded
     }
 
-    /// Whether the end of a waiting client's input may be hidden behind bytes that have not been read.
+    /// Whether the end of a waiting client's input may be hidden behind bytes that have not been
+    /// read.
     pub(super) fn may_hide_end(&self) -> bool {
         self.is_waiting && self.has_input && self.presence == Presence::Open
     }
@@ -155,8 +159,8 @@ impl<S: Read + Write> Client<S> {
         }
     }
 
-    /// Serves the client until it must wait or its time slice ends. `buffer` is scratch space for reading from the socket. `others` is the
-    /// memory of all other clients.
+    /// Serves the client until it must wait or its time slice ends. `buffer` is scratch space for
+    /// reading from the socket. `others` is the memory of all other clients.
     pub(super) fn serve(
         &mut self,
         host: &impl Host,
@@ -201,7 +205,8 @@ impl<S: Read + Write> Client<S> {
         if let Some(outcome) = self.caught_up.take() {
             self.read(host, outcome, now);
         }
-        // Read the clock in each iteration: the lease must be checked at a time after the request arrived, or the read could be stale.
+        // Read the clock in each iteration: the lease must be checked at a time after the request
+        // arrived, or the read could be stale.
         while let time = clock()
             && time < end
         {
@@ -234,7 +239,8 @@ impl<S: Read + Write> Client<S> {
                         }
                     }
                     if had_output {
-                        // Sending has freed space for more replies, or the connection is ready to close.
+                        // Sending has freed space for more replies, or the connection is ready to
+                        // close.
                         continue;
                     }
                     if !self.has_input || !self.connection.wants_input() {
@@ -283,8 +289,8 @@ impl<S: Read + Write> Client<S> {
         Ok(Served::HasMore)
     }
 
-    /// Tells `watchers` what the client waits for after it has been served, and updates its memory use. `started` is the origin of the
-    /// connection's uptime.
+    /// Tells `watchers` what the client waits for after it has been served, and updates its memory
+    /// use. `started` is the origin of the connection's uptime.
     pub(super) fn register<H: Host>(
         &mut self,
         id: usize,
@@ -309,13 +315,15 @@ impl<S: Read + Write> Client<S> {
 
     fn wait(&mut self, served: Served) -> Served {
         self.is_waiting = true;
-        // Flush the replies to earlier commands. An error can be ignored: if the client is gone, its command is abandoned later.
+        // Flush the replies to earlier commands. An error can be ignored: if the client is gone,
+        // its command is abandoned later.
         let _ = self.send();
         served
     }
 
-    /// Whether the client is owed nothing: it waits for no proposal or read, its socket has taken all replies, and it needs no time to
-    /// read them. If the rest of its pipeline is still arriving, it is owed errors, or it would resend the writes that have run.
+    /// Whether the client is owed nothing: it waits for no proposal or read, its socket has taken
+    /// all replies, and it needs no time to read them. If the rest of its pipeline is still
+    /// arriving, it is owed errors, or it would resend the writes that have run.
     pub(super) fn is_idle(&self) -> bool {
         let is_sending = self.is_within_pipeline && self.connection.is_within_request();
         !is_sending
@@ -391,7 +399,8 @@ impl<S: Read + Write> Client<S> {
         is_open
     }
 
-    /// Dismisses the client if it waits for changes, which this member no longer receives. Returns whether it did.
+    /// Dismisses the client if it waits for changes, which this member no longer receives. Returns
+    /// whether it did.
     pub(super) fn cut_off(&mut self, reason: Refusal) -> bool {
         let is_affected = match reason {
             // A pending proposal or read is about to end by itself.
@@ -424,7 +433,8 @@ impl<S: Read + Write> Client<S> {
 
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.socket.read(buffer)?;
-        // A short read means that the socket is empty. The end of the stream has its own readiness event, after which reading continues.
+        // A short read means that the socket is empty. The end of the stream has its own readiness
+        // event, after which reading continues.
         self.has_input = length == buffer.len() || self.presence != Presence::Open;
         self.connection
             .receive(buffer.get(..length).unwrap_or_default());

@@ -1,8 +1,10 @@
 //! Sends a client away from a member that cannot serve it.
 //!
-//! Client libraries look for another member, and retry, only after they have lost their connection. They pass an error reply on to the
-//! application, and keep the connection. So a member without a leader or with a wrong state closes the connection after its error. A member that is stopping
-//! sends no error at all, because another one can run the command at once. In both cases, every command that has run gets its reply first.
+//! Client libraries look for another member, and retry, only after they have lost their connection.
+//! They pass an error reply on to the application, and keep the connection. So a member without a
+//! leader or with a wrong state closes the connection after its error. A member that is stopping
+//! sends no error at all, because another one can run the command at once. In both cases, every
+//! command that has run gets its reply first.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -11,13 +13,15 @@ use raft_replica::{CommandError, Refusal};
 /// A client with this much unread input is probably still sending a long pipeline.
 const LONG_PIPELINE_BYTES: usize = 16 << 10;
 
-/// At which sweep the connection of such a client is closed. That leaves it at least one whole interval.
+/// At which sweep the connection of such a client is closed. That leaves it at least one whole
+/// interval.
 const LINGER_SWEEPS: u32 = 2;
 
 /// Why the client should go to another member after this error, if it should.
 pub(super) fn reason(error: CommandError, is_within_pipeline: bool) -> Option<Refusal> {
     match error {
-        // A library would resend the whole pipeline, and so silently repeat the writes that have run.
+        // A library would resend the whole pipeline, and so silently repeat the writes that have
+        // run.
         CommandError::Refused(Refusal::Stopped) if is_within_pipeline => None,
         CommandError::Unknown(_) => Some(Refusal::NoLeader),
         CommandError::Refused(
@@ -28,7 +32,8 @@ pub(super) fn reason(error: CommandError, is_within_pipeline: bool) -> Option<Re
     }
 }
 
-/// Discards the input of a dismissed client. Closing a socket with unread input resets the connection, which can lose the last replies.
+/// Discards the input of a dismissed client. Closing a socket with unread input resets the
+/// connection, which can lose the last replies.
 #[derive(Default)]
 pub(super) struct Dismissal {
     discarded: usize,

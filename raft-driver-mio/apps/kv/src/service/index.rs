@@ -1,7 +1,9 @@
-//! Finds the clients that a change concerns, so that the cost of a write does not depend on how many clients wait for other keys.
+//! Finds the clients that a change concerns, so that the cost of a write does not depend on how
+//! many clients wait for other keys.
 //!
-//! The index examines each change once. It keeps this invariant: up to [`Index::seen`], a client has been woken for every change that
-//! matches its interests. A client that has not been woken can therefore skip all those changes.
+//! The index examines each change once. It keeps this invariant: up to [`Index::seen`], a client
+//! has been woken for every change that matches its interests. A client that has not been woken can
+//! therefore skip all those changes.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +13,8 @@ use crate::bytes::Bytes;
 use crate::interest::{Interest, KEYEVENT_CHANNEL, KEYSPACE_CHANNEL, Topic};
 use crate::store::{ChangeId, ChangeRef, Event, Store, matches};
 
-/// The work for one change. Beyond it, all clients are woken, and each matches its own patterns while it takes turns with the others.
+/// The work for one change. Beyond it, all clients are woken, and each matches its own patterns
+/// while it takes turns with the others.
 const MAX_STEPS_PER_CHANGE: u64 = STEPS_PER_SLICE;
 
 #[derive(Debug, Default)]
@@ -84,7 +87,8 @@ impl Index {
         let mut search = Search::default();
         let starts = self.starts()?;
         let mut work = 0;
-        // If changes have been discarded, for example by a snapshot, the clients must learn that they may have missed some.
+        // If changes have been discarded, for example by a snapshot, the clients must learn that
+        // they may have missed some.
         for change in store.changes().after(self.seen)? {
             search.steps = MAX_STEPS_PER_CHANGE;
             search.examine(change, &starts)?;

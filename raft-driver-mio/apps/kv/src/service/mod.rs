@@ -1,4 +1,5 @@
-//! Serves all clients of one member: schedules them fairly, batches their commands, and enforces memory limits and timeouts.
+//! Serves all clients of one member: schedules them fairly, batches their commands, and enforces
+//! memory limits and timeouts.
 
 mod admission;
 mod batches;
@@ -46,9 +47,10 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves one member's store to Redis clients, without blocking on any of them.
 ///
-/// A driver passes in the sockets that it [accepts](Service::accept), reports when they are [ready](Service::ready), and calls
-/// [`turn`](Service::turn) to serve them. A socket `S` must return [`WouldBlock`](std::io::ErrorKind::WouldBlock) instead of blocking. It
-/// can be as simple as a pair of buffers. The service closes a socket by dropping it.
+/// A driver passes in the sockets that it [accepts](Service::accept), reports when they are
+/// [ready](Service::ready), and calls [`turn`](Service::turn) to serve them. A socket `S` must
+/// return [`WouldBlock`](std::io::ErrorKind::WouldBlock) instead of blocking. It can be as simple
+/// as a pair of buffers. The service closes a socket by dropping it.
 pub struct Service<H: Host, S> {
     settings: Arc<Settings>,
     shared: Arc<Shared>,
@@ -62,12 +64,15 @@ pub struct Service<H: Host, S> {
     queue: VecDeque<usize>,
     writes: Writes<H>,
     reads: Reads<H>,
-    /// Whether the state has been up to date since the start. Before that, it may not have the capacities that limit a write.
+    /// Whether the state has been up to date since the start. Before that, it may not have the
+    /// capacities that limit a write.
     has_caught_up: bool,
-    /// The commands that arrived before that, or that need memory during a shortage. Each waits for a read. An outdated state could
-    /// otherwise refuse a retry of `RAFT ONCE` whose reply is stored, or the update of a key that exists.
+    /// The commands that arrived before that, or that need memory during a shortage. Each waits for
+    /// a read. An outdated state could otherwise refuse a retry of `RAFT ONCE` whose reply is
+    /// stored, or the update of a key that exists.
     held: BTreeMap<usize, Command>,
-    /// The dismissed clients whose connections stay open while this member [attracts retries](Host::attracts_retries).
+    /// The dismissed clients whose connections stay open while this member [attracts
+    /// retries](Host::attracts_retries).
     deferred: BTreeSet<usize>,
     watchers: Watchers<H>,
     started: Duration,
@@ -82,7 +87,8 @@ pub struct Service<H: Host, S> {
 }
 
 impl<H: Host, S: Read + Write> Service<H, S> {
-    /// Creates a service for at most `connections` clients. In all methods, `now` is the time on the member's monotonic clock.
+    /// Creates a service for at most `connections` clients. In all methods, `now` is the time on
+    /// the member's monotonic clock.
     pub fn new(settings: Settings, connections: usize, now: Duration) -> Self {
         let shared = Arc::<Shared>::default();
         Service {
@@ -124,7 +130,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
-    /// Reports that a socket has become writable or readable, or that its client has shut down the sending side.
+    /// Reports that a socket has become writable or readable, or that its client has shut down the
+    /// sending side.
     pub fn ready(&mut self, id: usize, has_input: bool, has_ended: bool) {
         if let Some(client) = self.clients.get_mut(&id) {
             client.notice(has_input, has_ended);
@@ -132,11 +139,13 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
-    /// Begins to close all connections. Call this when the member has stopped, and continue the turns until the service
-    /// [has shut down](Service::has_shut_down), which takes at most a second.
+    /// Begins to close all connections. Call this when the member has stopped, and continue the
+    /// turns until the service [has shut down](Service::has_shut_down), which takes at most a
+    /// second.
     ///
-    /// A connection is closed once each command that has run has its reply. New writes neither run nor get a reply, so that a client
-    /// library retries them elsewhere. If the service were simply dropped, a client could lose the result of a write that has run.
+    /// A connection is closed once each command that has run has its reply. New writes neither run
+    /// nor get a reply, so that a client library retries them elsewhere. If the service were simply
+    /// dropped, a client could lose the result of a write that has run.
     pub fn shut_down(&mut self, now: Duration) {
         if self.closes_at.is_none() {
             self.closes_at = Some(now + SHUTDOWN_TIMEOUT);
@@ -152,11 +161,12 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.closes_at.is_some() && self.clients.is_empty()
     }
 
-    /// Serves the clients. Returns how long the driver may sleep before the next turn, unless a socket becomes ready or the host has a
-    /// result. `unix` is the time since the Unix epoch.
+    /// Serves the clients. Returns how long the driver may sleep before the next turn, unless a
+    /// socket becomes ready or the host has a result. `unix` is the time since the Unix epoch.
     ///
-    /// With [`Inline`](raft_replica::member::Inline), call this at each [`Output::Wait`](raft_replica::member::Output::Wait), and sleep for
-    /// the shorter of the two durations. Do not take results from the member yourself, because the service collects them.
+    /// With [`Inline`](raft_replica::member::Inline), call this at each
+    /// [`Output::Wait`](raft_replica::member::Output::Wait), and sleep for the shorter of the two
+    /// durations. Do not take results from the member yourself, because the service collects them.
     pub fn turn(&mut self, host: &mut H, now: &dyn Fn() -> Duration, unix: Duration) -> Duration {
         let began = now();
         let members = self.members.clone();
@@ -170,7 +180,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
                 members: members.as_deref(),
             },
         };
-        // The version never decreases, and querying it may block on the state machine, so stop once it is the latest.
+        // The version never decreases, and querying it may block on the state machine, so stop once
+        // it is the latest.
         if self.load.version < <Store as raft_replica::StateMachine>::VERSION {
             self.load.version = host.version();
         }
@@ -231,7 +242,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             .fold(self.next_sweep, Duration::min)
     }
 
-    /// Submits the queued commands and reads to the host, and delivers results to the clients. Returns whether the host has new work.
+    /// Submits the queued commands and reads to the host, and delivers results to the clients.
+    /// Returns whether the host has new work.
     fn exchange(&mut self, host: &mut H, turn: &Serving) -> bool {
         let now = (turn.clock)();
         let deadlines = [self.reads.deadline(), self.writes.deadline()];

@@ -11,12 +11,14 @@ use super::{Host, Service};
 /// See [the log events](crate#log-events).
 const TARGET: &str = "raft_replica::kv::service::sweep";
 
-/// How often unused client buffers are freed, and contact with the cluster is checked for clients that wait for changes. Without a leader,
-/// a closed connection is dropped after one or two of these intervals.
+/// How often unused client buffers are freed, and contact with the cluster is checked for clients
+/// that wait for changes. Without a leader, a closed connection is dropped after one or two of
+/// these intervals.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<H: Host, S: Read + Write> Service<H, S> {
-    /// Keeps the commands of clients that have given up from running when a leader returns, and frees their connections.
+    /// Keeps the commands of clients that have given up from running when a leader returns, and
+    /// frees their connections.
     fn drop_gone_clients(&mut self, host: &mut H) {
         let has_leader = host.has_leader();
         let clients = self.clients.iter_mut();

@@ -1,12 +1,14 @@
 //! A set of glob patterns that is matched against a text all at once.
 //!
-//! The patterns form a radix tree of their tokens, which is run as a nondeterministic automaton. The work depends on the length of the text
-//! and on how many `*` it has passed, but not on the number of patterns.
+//! The patterns form a radix tree of their tokens, which is run as a nondeterministic automaton.
+//! The work depends on the length of the text and on how many `*` it has passed, but not on the
+//! number of patterns.
 
 use crate::bytes::Bytes;
 use crate::store::{Token, tokens};
 
-/// The tokens after this many are replaced by `*`. This bounds the depth of the tree, and with it the recursion.
+/// The tokens after this many are replaced by `*`. This bounds the depth of the tree, and with it
+/// the recursion.
 const MAX_TOKENS: usize = 256;
 
 /// A tree, or one of its subtrees. Every node but the root has a pattern or at least two children.
@@ -16,7 +18,8 @@ pub(super) struct Trie {
     label: Vec<Token>,
     /// Ordered by the first token of their label, which differs.
     children: Vec<Trie>,
-    /// The patterns that end here. There can be several, because tokens do not tell character classes apart.
+    /// The patterns that end here. There can be several, because tokens do not tell character
+    /// classes apart.
     patterns: Vec<Bytes>,
 }
 

@@ -1,4 +1,5 @@
-//! Tracks the clients that wait for changes or a timeout, and checks that this member still receives changes.
+//! Tracks the clients that wait for changes or a timeout, and checks that this member still
+//! receives changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,8 +14,9 @@ use crate::contact::Contact;
 use crate::interest::Interest;
 use crate::store::ChangeId;
 
-/// After a check, the next one waits this long for the check itself and for each client that was woken. So a few clients get each
-/// change at once, and many get the changes of several entries in one packet.
+/// After a check, the next one waits this long for the check itself and for each client that was
+/// woken. So a few clients get each change at once, and many get the changes of several entries in
+/// one packet.
 const PAUSE_PER_CLIENT: Duration = Duration::from_micros(100);
 const MAX_PAUSE: Duration = Duration::from_millis(10);
 
@@ -70,7 +72,8 @@ impl<H: Host> Watchers<H> {
         }
     }
 
-    /// Records that a client waits for a change, or until `until`. Call this after it has been served. Returns the memory that this takes.
+    /// Records that a client waits for a change, or until `until`. Call this after it has been
+    /// served. Returns the memory that this takes.
     pub(super) fn update(
         &mut self,
         client: usize,
@@ -173,7 +176,8 @@ impl<H: Host> Watchers<H> {
         Some(due)
     }
 
-    /// Returns the reason if this member no longer receives changes. Call it once a second while a client waits for changes.
+    /// Returns the reason if this member no longer receives changes. Call it once a second while a
+    /// client waits for changes.
     pub(super) fn lost_contact(&mut self, host: &mut H, now: Duration) -> Option<Refusal> {
         if let Some(outcome) = self.probe.as_mut().and_then(|probe| host.caught_up(probe)) {
             self.probe = None;

@@ -1,6 +1,8 @@
-//! A compact block of changes. Clones of the store share whole blocks, and old changes are discarded a block at a time.
+//! A compact block of changes. Clones of the store share whole blocks, and old changes are
+//! discarded a block at a time.
 //!
-//! A busy member keeps half a million changes, so a typical change uses only four bytes in addition to its key, and no allocation.
+//! A busy member keeps half a million changes, so a typical change uses only four bytes in addition
+//! to its key, and no allocation.
 
 use super::change::{Change, ChangeId, Event};
 
@@ -8,7 +10,8 @@ use super::change::{Change, ChangeId, Event};
 const MAX_CHANGES: usize = 256;
 const MAX_BYTES: usize = 64 * 1024;
 
-/// A longer key is shared instead of copied. This keeps the copied keys of a block below 64 KiB, so that offsets fit into a `u16`.
+/// A longer key is shared instead of copied. This keeps the copied keys of a block below 64 KiB, so
+/// that offsets fit into a `u16`.
 const MAX_COPIED_KEY_BYTES: usize = 128;
 
 #[derive(Clone, Debug, Default)]
@@ -17,7 +20,8 @@ pub(super) struct Block {
     keys: Vec<u8>,
     /// For each run of consecutive ids, the first id and the position of its mark.
     runs: Vec<(ChangeId, u8)>,
-    /// Messages and changes of long keys are stored here in full. All other changes share one keyless element per kind of event.
+    /// Messages and changes of long keys are stored here in full. All other changes share one
+    /// keyless element per kind of event.
     patterns: Vec<Change>,
     /// The bytes of keys and messages.
     pub(super) size: usize,

@@ -1,8 +1,10 @@
-//! How much data each member can hold. Every member stores all keys, so the smallest capacity limits the cluster.
+//! How much data each member can hold. Every member stores all keys, so the smallest capacity
+//! limits the cluster.
 //!
-//! The capacities are announced in the log, so that they also count while their member is down. They only decide which limit a member puts
-//! into the entries that it proposes. Applying an entry must never depend on them, because releases before 0.1.2 apply an announcement as
-//! an empty batch, and omit the capacities from their snapshots.
+//! The capacities are announced in the log, so that they also count while their member is down.
+//! They only decide which limit a member puts into the entries that it proposes. Applying an entry
+//! must never depend on them, because releases before 0.1.2 apply an announcement as an empty
+//! batch, and omit the capacities from their snapshots.
 
 use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
@@ -13,7 +15,8 @@ use crate::limits::Limits;
 /// The capacity with which a member withdraws its announcement.
 const UNLIMITED: u64 = u64::MAX;
 
-/// Removed members leave their capacity behind. Beyond this many, the oldest is dropped. If its member still runs, it announces it again.
+/// Removed members leave their capacity behind. Beyond this many, the oldest is dropped. If its
+/// member still runs, it announces it again.
 const MAX_CAPACITIES: usize = 256;
 
 /// The latest announcement of each node, oldest first.

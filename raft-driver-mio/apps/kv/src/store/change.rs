@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::bytes::Bytes;
 
-/// The id of a change: the index of its log entry, and its sequence number within that entry. Clients see it as a stream id.
+/// The id of a change: the index of its log entry, and its sequence number within that entry.
+/// Clients see it as a stream id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ChangeId(pub(crate) u64, pub(crate) u64);
 

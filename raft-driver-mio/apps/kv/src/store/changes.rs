@@ -10,13 +10,15 @@ use crate::bytes::Bytes;
 use super::block::{Block, ChangeRef};
 use super::change::{Change, ChangeId, Event};
 
-/// How many changes a snapshot contains at most, and their maximum size. A client that lags further must read all keys again.
+/// How many changes a snapshot contains at most, and their maximum size. A client that lags further
+/// must read all keys again.
 const SNAPSHOT_CHANGES: usize = 10_000;
 const SNAPSHOT_CHANGE_BYTES: usize = 16 * 1024 * 1024;
 
-/// A single command can produce more changes than a snapshot contains. So a member also keeps all changes of this many microseconds, as
-/// long as they fit into [`RECENT_MEMORY`] and into a quarter of the memory limit. This may differ between members, because no log entry
-/// depends on these changes.
+/// A single command can produce more changes than a snapshot contains. So a member also keeps all
+/// changes of this many microseconds, as long as they fit into [`RECENT_MEMORY`] and into a quarter
+/// of the memory limit. This may differ between members, because no log entry depends on these
+/// changes.
 const RECENT_MICROS: u64 = 3_000_000;
 const RECENT_MEMORY: usize = 64 * 1024 * 1024;
 
@@ -34,7 +36,8 @@ pub(crate) struct Changes {
     time: u64,
     /// How many keys have expired since the state was loaded.
     pub(crate) expired: u64,
-    /// Whether a snapshot omits the changes before a flush, so that `FLUSHALL` frees space on a full disk.
+    /// Whether a snapshot omits the changes before a flush, so that `FLUSHALL` frees space on a
+    /// full disk.
     pub(super) ends_at_flush: bool,
     last: ChangeId,
     /// The id of the last change that has been discarded.
@@ -66,8 +69,8 @@ impl Changes {
         }
     }
 
-    /// Discards old changes. Called before the entry at `index` is applied at `time`. `memory` is the entry's memory limit, or 0
-    /// if it has no commands.
+    /// Discards old changes. Called before the entry at `index` is applied at `time`. `memory` is
+    /// the entry's memory limit, or 0 if it has no commands.
     pub(super) fn advance(&mut self, index: u64, time: u64, memory: u64) {
         if index < self.last.0 {
             // This state was used to bootstrap a new cluster, whose log indexes start over.
@@ -114,8 +117,8 @@ impl Changes {
         self.last
     }
 
-    /// The changes after `id`. Returns `None` if some of them have been discarded, or if `id` is in the future, which means that it came
-    /// from a cluster that was lost.
+    /// The changes after `id`. Returns `None` if some of them have been discarded, or if `id` is in
+    /// the future, which means that it came from a cluster that was lost.
     pub(crate) fn after(&self, id: ChangeId) -> Option<impl Iterator<Item = ChangeRef<'_>>> {
         let seen = self.blocks.partition_point(|block| block.last() <= id);
         let changes = self

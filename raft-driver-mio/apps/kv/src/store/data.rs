@@ -21,7 +21,8 @@ const MAX_KEYS_PER_COMMAND: usize = 400_000;
 /// How many flushed keys an entry without commands frees. That takes a few milliseconds.
 const KEYS_FREED_PER_EMPTY_ENTRY: usize = 50_000;
 
-/// The context in which a log entry is applied: its index, fencing token and time, and the limits of the member that proposed it.
+/// The context in which a log entry is applied: its index, fencing token and time, and the limits
+/// of the member that proposed it.
 #[derive(Clone, Copy)]
 pub(super) struct ApplyContext {
     pub(super) index: u64,
@@ -45,7 +46,8 @@ pub(super) struct Data {
     flushed: Vec<Garbage>,
     /// The memory of the keys that the current entry has written.
     written: usize,
-    /// The old values that the current entry could not overwrite, for example because the savepoint of a transaction shared them.
+    /// The old values that the current entry could not overwrite, for example because the savepoint
+    /// of a transaction shared them.
     displaced: Vec<(Key, Bytes)>,
     /// One for each open transaction. A script in a transaction is a nested one.
     savepoints: Vec<Savepoint>,
@@ -71,8 +73,8 @@ impl Data {
         }
     }
 
-    /// Expires keys before an entry is applied. Only the time in an entry makes a key expire, never a local clock, so all members agree on
-    /// which keys exist.
+    /// Expires keys before an entry is applied. Only the time in an entry makes a key expire, never
+    /// a local clock, so all members agree on which keys exist.
     pub(super) fn begin(&mut self, context: &ApplyContext) {
         if !context.is_version_1 {
             self.keys.advance(context.now.saturating_add(1));
@@ -101,7 +103,8 @@ impl Data {
                 self.keys.move_into(&key, old, context.reuse);
             }
         }
-        // Free garbage at least as fast as new keys are written. The factor 2 allows for leaves that are half empty.
+        // Free garbage at least as fast as new keys are written. The factor 2 allows for leaves
+        // that are half empty.
         let written = std::mem::take(&mut self.written) / KEY_OVERHEAD as usize;
         Garbage::free(
             &mut self.flushed,
@@ -150,8 +153,8 @@ impl Data {
         self.changes.add(index, Event::Flushed, &Bytes::default());
     }
 
-    /// Enforces the memory limit. At the limit, only writes that would grow the state are rejected. `new` has the keys, and the lengths of
-    /// their new values.
+    /// Enforces the memory limit. At the limit, only writes that would grow the state are rejected.
+    /// `new` has the keys, and the lengths of their new values.
     pub(super) fn check_memory<'a>(
         &self,
         new: impl IntoIterator<Item = (&'a Key, usize), IntoIter: Clone>,
@@ -166,7 +169,8 @@ impl Data {
         }
         let mut new: Vec<_> = new.collect();
         if !context.is_version_1 {
-            // A key that is listed twice frees its old value only once, and keeps the last new value.
+            // A key that is listed twice frees its old value only once, and keeps the last new
+            // value.
             new.reverse();
             new.sort_by_key(|(key, _)| *key);
             new.dedup_by_key(|(key, _)| *key);
@@ -396,8 +400,8 @@ impl Data {
     }
 }
 
-/// The time `millis` after `begin`, in microseconds. Entry times are truncated to microseconds, so one is added to keep a key from expiring
-/// early.
+/// The time `millis` after `begin`, in microseconds. Entry times are truncated to microseconds, so
+/// one is added to keep a key from expiring early.
 fn due(begin: u64, millis: u64) -> u64 {
     let rounding = u64::from(millis > 0);
     let micros = millis.saturating_mul(1_000).saturating_add(rounding);

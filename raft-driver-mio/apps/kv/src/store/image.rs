@@ -1,5 +1,5 @@
-//! The snapshot format of the store. Keys are written, verified and read one at a time, so that no step needs a second copy of the state in
-//! memory.
+//! The snapshot format of the store. Keys are written, verified and read one at a time, so that no
+//! step needs a second copy of the state in memory.
 
 use std::cell::Cell;
 use std::fmt;
@@ -26,7 +26,8 @@ use super::keys::{Entry, Keys, MISSING_KEY_BUCKETS, NEVER};
 use super::replies::StoredReplies;
 use super::tokens::Tokens;
 
-/// A key and its value in a snapshot. The fields are serialized by name, so that a later version can add more.
+/// A key and its value in a snapshot. The fields are serialized by name, so that a later version
+/// can add more.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Saved<B> {
     #[serde(rename = "k")]
@@ -95,12 +96,14 @@ impl Loaded {
 }
 
 impl<A: Collect, E: Collect<Item = Saved<Bytes>>> Image<List<A>, List<E>> {
-    /// Reads an image, to load or to verify it. Serde's streaming reader takes longer for a key than writing it did, so the keys are taken
-    /// straight from the buffer. The fields must be stored by name, as in every release. This may consume bytes after the image.
+    /// Reads an image, to load or to verify it. Serde's streaming reader takes longer for a key
+    /// than writing it did, so the keys are taken straight from the buffer. The fields must be
+    /// stored by name, as in every release. This may consume bytes after the image.
     pub(super) fn read(from: &mut dyn Read) -> io::Result<Self> {
         let from = &mut BufReader::with_capacity(IMAGE_CHUNK, from);
         let (mut changes, mut replies, mut entries) = Default::default();
-        // A copy of the image in which the large fields are empty. With it, serde still decides which fields are required or repeated.
+        // A copy of the image in which the large fields are empty. With it, serde still decides
+        // which fields are required or repeated.
         let mut outline = Vec::new();
         let fields = rmp::decode::read_map_len(from).map_err(invalid)?;
         rmp::encode::write_map_len(&mut outline, fields)?;
@@ -138,7 +141,8 @@ fn read_keys<E: Collect<Item = Saved<Bytes>>>(
     let mut keys = E::default();
     for _ in 0..rmp::decode::read_array_len(from).map_err(invalid)? {
         let mut cursor = Cursor(from.buffer());
-        // Serde reads a key that has another form or crosses the end of the buffer, and refills the buffer.
+        // Serde reads a key that has another form or crosses the end of the buffer, and refills the
+        // buffer.
         let Some(saved) = read_usual_key(&mut cursor) else {
             keys.collect(decode(&mut *from)?);
             continue;

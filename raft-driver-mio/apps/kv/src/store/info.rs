@@ -23,8 +23,9 @@ pub(crate) const SECTIONS: [&str; 10] = [
     "KEYSPACE",
 ];
 
-/// Formats the given sections, or all if there are none. `local` holds the section, name and value of each member-local field. The other
-/// fields can be part of the result of a log entry, so their format must never change.
+/// Formats the given sections, or all if there are none. `local` holds the section, name and value
+/// of each member-local field. The other fields can be part of the result of a log entry, so their
+/// format must never change.
 pub(super) fn info(
     keys: &Keys,
     once: u64,

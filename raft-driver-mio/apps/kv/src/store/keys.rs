@@ -7,10 +7,12 @@ use crate::bytes::{Bytes, Key, Reuse};
 use crate::command::Version;
 use crate::map::{LOOKUP_BATCH, Map};
 
-/// The maximum number of expired or flushed keys that are removed per entry, so that no command waits for a million removals.
+/// The maximum number of expired or flushed keys that are removed per entry, so that no command
+/// waits for a million removals.
 pub(super) const MAX_REMOVALS_PER_ENTRY: usize = 1_000;
 
-/// The memory that a key counts for, in addition to its name and value. All members must agree on it, so it must never change.
+/// The memory that a key counts for, in addition to its name and value. All members must agree on
+/// it, so it must never change.
 pub(crate) const KEY_OVERHEAD: u64 = 170;
 
 /// The expiry time of a key that does not expire.
@@ -24,14 +26,15 @@ pub(super) const MISSING_KEY_BUCKETS: usize = 1024;
 pub(crate) struct Keys {
     /// Includes overdue keys. See `horizon`.
     pub(super) entries: Map<Key, Entry>,
-    /// The keys that expire, ordered by cluster time in microseconds. Each value is the expiry as Unix time in milliseconds, for
-    /// `EXPIRETIME` and similar commands.
+    /// The keys that expire, ordered by cluster time in microseconds. Each value is the expiry as
+    /// Unix time in milliseconds, for `EXPIRETIME` and similar commands.
     pub(super) expiring: Map<(u64, Key), u64>,
     pub(super) memory: u64,
-    /// For each bucket, the last log entry that created a key in it. This lets `WATCH` detect that a missing key was created and deleted
-    /// again.
+    /// For each bucket, the last log entry that created a key in it. This lets `WATCH` detect that
+    /// a missing key was created and deleted again.
     pub(super) created: Arc<Vec<u64>>,
-    /// Keys that expired before this time are overdue: they are hidden from commands, but not removed yet. Always 0 in store version 1.
+    /// Keys that expired before this time are overdue: they are hidden from commands, but not
+    /// removed yet. Always 0 in store version 1.
     pub(super) horizon: u64,
     overdue: usize,
     /// Its reference count is the number of clones.
@@ -53,7 +56,8 @@ impl Entry {
     }
 }
 
-/// Keys that are no longer read. They are freed incrementally, because freeing a million keys takes a second.
+/// Keys that are no longer read. They are freed incrementally, because freeing a million keys takes
+/// a second.
 #[derive(Clone, Debug)]
 pub(crate) struct Garbage(Map<Key, Entry>, Map<(u64, Key), u64>);
 
@@ -90,7 +94,8 @@ impl Keys {
         self.entries.get(key).filter(|entry| self.is_live(entry))
     }
 
-    /// Loads the keys of the next commands into the CPU cache. Otherwise each command would wait for three consecutive cache misses.
+    /// Loads the keys of the next commands into the CPU cache. Otherwise each command would wait
+    /// for three consecutive cache misses.
     pub(super) fn prefetch<'a>(
         &self,
         keys: impl Iterator<Item = &'a Key>,
@@ -102,7 +107,8 @@ impl Keys {
             count += 1;
         }
         let near = self.entries.near(&hashes[..count]);
-        // The entries have the addresses of the names and values, so they are loaded first, in a loop of their own.
+        // The entries have the addresses of the names and values, so they are loaded first, in a
+        // loop of their own.
         let found = || near.iter().flatten();
         black_box(found().fold(0, |sum, (name, entry)| {
             sum ^ name.len() as u64 ^ entry.index
@@ -181,8 +187,8 @@ impl Keys {
         Some(entry)
     }
 
-    /// Adds or replaces an entry. `unix` is its expiry as Unix time in milliseconds. Returns the old value if only a clone has prevented
-    /// the reuse of its allocation.
+    /// Adds or replaces an entry. `unix` is its expiry as Unix time in milliseconds. Returns the
+    /// old value if only a clone has prevented the reuse of its allocation.
     pub(super) fn put(&mut self, key: Key, entry: Entry, unix: u64, reuse: Reuse) -> Option<Bytes> {
         self.memory += entry.memory(&key);
         self.overdue += usize::from(!self.is_live(&entry));

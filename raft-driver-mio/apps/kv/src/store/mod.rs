@@ -1,7 +1,7 @@
 //! The state machine: keys and their values, held in memory.
 //!
-//! Replaying a log entry must always have the effect that it had when it was committed, so entries of store version 1 are still applied by
-//! the rules of that version. From version 2 on:
+//! Replaying a log entry must always have the effect that it had when it was committed, so entries
+//! of store version 1 are still applied by the rules of that version. From version 2 on:
 //!
 //! - a transaction that exceeds a limit is rolled back;
 //! - the work of a command is limited;
@@ -55,8 +55,9 @@ use super::pressure::{Shortage, Shortages};
 use super::reply::Reply;
 use super::restore::MAX_MARK_BYTES;
 
-/// While any key has an expiry, the driver of a bare replica appends an entry at least this often, in microseconds. Its next leader resumes
-/// cluster time from the last entry, so a failover delays expiry by up to this interval, plus the transit time of an entry that was lost.
+/// While any key has an expiry, the driver of a bare replica appends an entry at least this often,
+/// in microseconds. Its next leader resumes cluster time from the last entry, so a failover delays
+/// expiry by up to this interval, plus the transit time of an entry that was lost.
 const TIME_ENTRY_INTERVAL: u64 = 250_000;
 
 /// The key/value state machine that every member replicates. Cloning is cheap.
@@ -135,7 +136,8 @@ impl StateMachine for Store {
                 })
             },
             pin: |store, hashing| {
-                // Equal members can differ in the changes that they keep, and in the capacities, which older releases drop.
+                // Equal members can differ in the changes that they keep, and in the capacities,
+                // which older releases drop.
                 let data = Data::new(store.keys().clone(), Changes::default());
                 let image = Image::new(&data, &store.replies, store.tokens, &Capacities::default());
                 Box::new(move || hashing.fingerprint(&image))
@@ -178,8 +180,9 @@ impl<'de> Deserialize<'de> for Store {
 }
 
 impl Store {
-    /// The cluster time at which the leader should propose [`Command::default`] if nothing else is proposed, either to expire a key or to
-    /// record the elapsed time for the next leader. A [member](raft_replica::member) needs no such help, and writes far fewer entries.
+    /// The cluster time at which the leader should propose [`Command::default`] if nothing else is
+    /// proposed, either to expire a key or to record the elapsed time for the next leader. A
+    /// [member](raft_replica::member) needs no such help, and writes far fewer entries.
     pub fn next_expiry(&self) -> Option<Duration> {
         let (due, ..) = self.keys().expiring.iter().next()?;
         Some(Duration::from_micros(
@@ -187,25 +190,28 @@ impl Store {
         ))
     }
 
-    /// The command that member `node` must propose so that the others know its [capacity](super::MemoryPlan::capacity), or `None` if they
-    /// know enough. Each [`Service`](super::Service) then refuses writes at the smallest capacity of all members.
+    /// The command that member `node` must propose so that the others know its
+    /// [capacity](super::MemoryPlan::capacity), or `None` if they know enough. Each
+    /// [`Service`](super::Service) then refuses writes at the smallest capacity of all members.
     ///
-    /// Call this about once a second on every member, also on one without clients. A member without a limit passes `None`, which withdraws
-    /// what it announced before it was restarted.
+    /// Call this about once a second on every member, also on one without clients. A member without
+    /// a limit passes `None`, which withdraws what it announced before it was restarted.
     pub fn announcement(&self, node: NodeId, capacity: Option<u64>) -> Option<Command> {
         self.capacities
             .announcement(node, capacity, self.keys().memory)
     }
 
-    /// The command that frees some of the keys that `FLUSHALL` has removed, or `None` if this member has none left. Other writes free them
-    /// too, so propose it on every member that should return their memory while the store is idle.
+    /// The command that frees some of the keys that `FLUSHALL` has removed, or `None` if this
+    /// member has none left. Other writes free them too, so propose it on every member that should
+    /// return their memory while the store is idle.
     pub fn cleanup(&self) -> Option<Command> {
         self.data.has_flushed_keys().then(Command::default)
     }
 
     /// Whether the keys take more memory than members that enforce `capacity` would have accepted.
     pub fn exceeds(&self, capacity: u64) -> bool {
-        // A restore may have added its mark to a full store, and another key in the place of an earlier mark.
+        // A restore may have added its mark to a full store, and another key in the place of an
+        // earlier mark.
         self.keys().memory > capacity.saturating_add(2 * MAX_MARK_BYTES)
     }
 

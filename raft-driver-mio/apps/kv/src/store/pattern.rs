@@ -3,8 +3,8 @@
 use crate::budget::{Budget, TOO_MUCH_WORK};
 use crate::reply::Refused;
 
-/// Whether `pattern` matches `text`. The work can grow with the product of their lengths, so it is limited. The limit is sufficient for any
-/// pattern and text of a kilobyte each.
+/// Whether `pattern` matches `text`. The work can grow with the product of their lengths, so it is
+/// limited. The limit is sufficient for any pattern and text of a kilobyte each.
 pub(crate) fn matches(pattern: &[u8], text: &[u8], budget: &mut Budget) -> Result<bool, Refused> {
     let max_steps = if budget.is_limited() {
         2_000_000 + 16 * text.len() as u64
@@ -21,7 +21,8 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8], budget: &mut Budget) -> Resul
 fn compare(pattern: &[u8], text: &[u8], steps: &mut u64, max_steps: u64) -> Option<bool> {
     let mut pattern = pattern;
     let mut text = text;
-    // The backtracking point: the pattern after the last `*`, and the text that this `*` has not consumed.
+    // The backtracking point: the pattern after the last `*`, and the text that this `*` has not
+    // consumed.
     let mut retry: Option<(&[u8], &[u8])> = None;
     while *steps < max_steps {
         *steps += 1;
@@ -66,8 +67,8 @@ fn match_one<'a>(pattern: &'a [u8], byte: u8, steps: &mut u64) -> Option<&'a [u8
     }
 }
 
-/// Matches a character class, whose opening bracket has been consumed. The closing bracket may be missing. Also returns the rest of
-/// the pattern.
+/// Matches a character class, whose opening bracket has been consumed. The closing bracket may be
+/// missing. Also returns the rest of the pattern.
 fn match_class<'a>(class: &'a [u8], byte: u8, steps: &mut u64) -> (bool, &'a [u8]) {
     let (is_negated, mut class) = match class.strip_prefix(b"^") {
         Some(rest) => (true, rest),
@@ -109,7 +110,8 @@ pub(crate) enum Token {
     Many,
 }
 
-/// Splits a pattern into its elements. They match every text that the pattern matches, and more if it has a character class.
+/// Splits a pattern into its elements. They match every text that the pattern matches, and more if
+/// it has a character class.
 pub(crate) fn tokens(mut pattern: &[u8]) -> impl Iterator<Item = Token> {
     std::iter::from_fn(move || {
         let (token, rest) = match pattern {

@@ -14,10 +14,12 @@ use super::info::info;
 use super::keys::{Entry, Keys, NEVER};
 use super::pattern::matches;
 
-/// The maximum number of keys that one `SCAN` visits, whatever its `COUNT`, because other clients wait while it runs.
+/// The maximum number of keys that one `SCAN` visits, whatever its `COUNT`, because other clients
+/// wait while it runs.
 const MAX_SCANNED_KEYS: u64 = 10_000;
 
-/// A `RAFT SCAN` returns at least this many bytes of keys and values, unless it reaches [`MAX_SCANNED_KEYS`] or the last key first.
+/// A `RAFT SCAN` returns at least this many bytes of keys and values, unless it reaches
+/// [`MAX_SCANNED_KEYS`] or the last key first.
 const SCAN_PART_BYTES: usize = 256 * 1024;
 
 /// A stored date may be this far from the one that follows from the remaining lifetime.
@@ -132,7 +134,8 @@ impl Reader<'_> {
 }
 
 impl Keys {
-    /// Adds matching keys to `found`, until it has visited `count` keys or used `steps` steps. Returns the next cursor.
+    /// Adds matching keys to `found`, until it has visited `count` keys or used `steps` steps.
+    /// Returns the next cursor.
     pub(crate) fn search(
         &self,
         cursor: u64,
@@ -153,8 +156,9 @@ impl Keys {
         })
     }
 
-    /// When a key expires, in Unix milliseconds, by its remaining lifetime. The stored date comes from the clock of the host that has set
-    /// the key, which may have been wrong. It counts only if it agrees, so that a restore and another backup do not shift it.
+    /// When a key expires, in Unix milliseconds, by its remaining lifetime. The stored date comes
+    /// from the clock of the host that has set the key, which may have been wrong. It counts only
+    /// if it agrees, so that a restore and another backup do not shift it.
     fn date(&self, key: &Key, entry: &Entry, (cluster, unix): (Duration, Duration)) -> i64 {
         let remaining = Duration::from_micros(entry.due).saturating_sub(cluster);
         let date = (unix + remaining).as_millis() as u64;
@@ -164,8 +168,9 @@ impl Keys {
         }
     }
 
-    /// Returns the next cursor, and the next keys that start with `prefix`, each followed by its value and its [date](Self::date). `times`
-    /// are the cluster time and the Unix time of one moment.
+    /// Returns the next cursor, and the next keys that start with `prefix`, each followed by its
+    /// value and its [date](Self::date). `times` are the cluster time and the Unix time of one
+    /// moment.
     pub(crate) fn part(
         &self,
         cursor: u64,
@@ -183,7 +188,8 @@ impl Keys {
             }
             Ok(seen >= MAX_SCANNED_KEYS || size >= SCAN_PART_BYTES)
         });
-        // Touch all values in a tight loop, so that the CPU loads them in parallel. Each clone would otherwise wait for a cache miss.
+        // Touch all values in a tight loop, so that the CPU loads them in parallel. Each clone
+        // would otherwise wait for a cache miss.
         black_box(
             chosen
                 .iter()
@@ -206,7 +212,8 @@ impl Keys {
         (next, found)
     }
 
-    /// Passes the hash, the name and the entry of each key to `take` until it returns true. Returns the next cursor, or 0 at the end.
+    /// Passes the hash, the name and the entry of each key to `take` until it returns true. Returns
+    /// the next cursor, or 0 at the end.
     fn scan_until<'a, E>(
         &'a self,
         cursor: u64,

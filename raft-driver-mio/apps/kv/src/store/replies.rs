@@ -39,8 +39,9 @@ impl StoredReplies {
         self.kept.insert(id, (due, reply));
     }
 
-    /// When to propose an entry that expires replies. They must also expire in an idle cluster, because they may fill its disks. The time
-    /// is rounded up to a whole second, so that one entry expires many replies.
+    /// When to propose an entry that expires replies. They must also expire in an idle cluster,
+    /// because they may fill its disks. The time is rounded up to a whole second, so that one entry
+    /// expires many replies.
     pub(super) fn next_expiry(&self) -> Option<u64> {
         let (due, ..) = self.by_time.iter().next()?;
         Some(due.next_multiple_of(1_000_000))

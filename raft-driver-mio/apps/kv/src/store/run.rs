@@ -12,11 +12,13 @@ use super::change::Event;
 use super::data::ApplyContext;
 use super::keys::KEY_OVERHEAD;
 
-/// Every member stores the replies to an entry until they have been delivered. So once the replies reach this size, the entry's remaining
-/// commands are skipped, and their clients propose them again.
+/// Every member stores the replies to an entry until they have been delivered. So once the replies
+/// reach this size, the entry's remaining commands are skipped, and their clients propose them
+/// again.
 const MAX_ENTRY_REPLY_BYTES: usize = 1024 * 1024;
 
-/// The corresponding limit for steps of work, so that one entry does not delay those of other clients.
+/// The corresponding limit for steps of work, so that one entry does not delay those of other
+/// clients.
 const MAX_ENTRY_STEPS: u64 = 10 * STEPS_PER_SLICE;
 
 impl Store {
@@ -88,7 +90,8 @@ impl Store {
             Write::Publish { channel, message } => {
                 let event = Event::Message(message);
                 data.changes.add(context.index, event, &channel);
-                // The reply should be the number of receivers, but subscribers are not counted across members.
+                // The reply should be the number of receivers, but subscribers are not counted
+                // across members.
                 Ok(Reply::Integer(0))
             }
             Write::Raise(term) => Ok(Reply::Integer(self.tokens.raise(term) as i64)),
@@ -104,7 +107,8 @@ impl Store {
         reply
     }
 
-    /// In store version 1, the stored replies of `RAFT ONCE` count towards the memory limit of the keys.
+    /// In store version 1, the stored replies of `RAFT ONCE` count towards the memory limit of the
+    /// keys.
     fn with_other_memory(&self, context: &ApplyContext) -> ApplyContext {
         let other_memory = if context.is_version_1 {
             self.replies.memory()
@@ -149,7 +153,8 @@ impl Store {
         }
     }
 
-    /// Runs `RAFT ONCE`. An error reply is not stored: the command had no effect, so a retry may run it.
+    /// Runs `RAFT ONCE`. An error reply is not stored: the command had no effect, so a retry may
+    /// run it.
     fn once(
         &mut self,
         id: Key,
@@ -187,7 +192,8 @@ impl Store {
         if self.replies.memory() + needed <= limit {
             return Ok(());
         }
-        // This text is the result of a log entry, which snapshots of client sessions store. It must be the same in every release.
+        // This text is the result of a log entry, which snapshots of client sessions store. It must
+        // be the same in every release.
         let text = format!(
             "OOM the answers of RAFT ONCE are at their limit, {limit} bytes, a quarter of `memory`. Each expires after ten minutes: try again later"
         );

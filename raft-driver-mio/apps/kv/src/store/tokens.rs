@@ -1,19 +1,21 @@
-//! Fencing tokens, which must keep increasing even after a disaster recovery or a restore from backup has lost log entries.
+//! Fencing tokens, which must keep increasing even after a disaster recovery or a restore from
+//! backup has lost log entries.
 //!
-//! A token is the index of an entry plus an offset. A bootstrap, a recovery or a restore raises the term to the Unix time in milliseconds, and the offset
-//! then raises the tokens to the Unix time in microseconds. An election takes longer than a millisecond and an entry longer than a
+//! A token is the index of an entry plus an offset. A bootstrap, a recovery or a restore raises the
+//! term to the Unix time in milliseconds, and the offset then raises the tokens to the Unix time in
+//! microseconds. An election takes longer than a millisecond and an entry longer than a
 //! microsecond, so the lost cluster cannot have reached either number.
 
 use serde::{Deserialize, Serialize};
 
-/// The least step by which [`term_after_loss`](raft_replica::term_after_loss) raises the term. It decides the effect of stored entries, so
-/// it can never change.
+/// The least step by which [`term_after_loss`](raft_replica::term_after_loss) raises the term. It
+/// decides the effect of stored entries, so it can never change.
 pub(crate) const LEAP: u64 = 1_000_000;
 
 const TOKENS_PER_TERM: u64 = 1_000;
 
-/// The highest term that raises the tokens, which corresponds to the year 2255. It keeps tokens below 2^53, because some clients parse them
-/// as floating-point numbers.
+/// The highest term that raises the tokens, which corresponds to the year 2255. It keeps tokens
+/// below 2^53, because some clients parse them as floating-point numbers.
 pub(crate) const LAST_TERM: u64 = 9_000_000_000_000;
 
 /// The state from which fencing tokens are computed. All fields are zero in store version 1.

@@ -45,7 +45,8 @@ fn writes_can_be_conditional_on_the_value() {
     ]);
 }
 
-/// A lock that is acquired again gets a greater fencing token, so a write with a smaller token can be rejected as stale.
+/// A lock that is acquired again gets a greater fencing token, so a write with a smaller token can
+/// be rejected as stale.
 #[test]
 fn the_fencing_token_of_a_key_increases() {
     let mut member = Member::new();
@@ -61,7 +62,8 @@ fn the_fencing_token_of_a_key_increases() {
     assert!(token("DEL lock") == 1 && token(take) > first);
 }
 
-/// Libraries retry a command after losing the connection, perhaps on another member that has the first reply only from a snapshot.
+/// Libraries retry a command after losing the connection, perhaps on another member that has the
+/// first reply only from a snapshot.
 #[test]
 fn a_command_with_a_request_id_runs_once() {
     let mut member = Member::new();

@@ -1,4 +1,5 @@
-//! A member that cannot serve a client closes its connection, because only that makes a library go elsewhere.
+//! A member that cannot serve a client closes its connection, because only that makes a library go
+//! elsewhere.
 
 use raft_kv::{Service, Settings};
 use raft_replica::Refusal;

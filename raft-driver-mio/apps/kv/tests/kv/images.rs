@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use super::member::Member;
 
-/// How long this thread has waited for a CPU that other threads were using. That time is not counted against the store.
+/// How long this thread has waited for a CPU that other threads were using. That time is not
+/// counted against the store.
 fn waited() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     let nanos = text.split(' ').nth(1).and_then(|word| word.parse().ok());

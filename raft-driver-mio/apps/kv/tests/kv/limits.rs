@@ -170,7 +170,8 @@ fn a_key_that_is_watched_again_costs_nothing() {
     );
 }
 
-/// Every member stores the replies to an entry until they are delivered, so small requests must not accumulate large replies.
+/// Every member stores the replies to an entry until they are delivered, so small requests must not
+/// accumulate large replies.
 #[test]
 fn large_replies_are_spread_over_several_entries() {
     let mut member = Member::new();

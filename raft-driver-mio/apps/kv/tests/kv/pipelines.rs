@@ -5,7 +5,8 @@ use raft_replica::{CommandError, Refusal};
 
 use super::member::Member;
 
-/// Multiplexing clients send everything through one connection. Without batching, each write would wait for its own commit.
+/// Multiplexing clients send everything through one connection. Without batching, each write would
+/// wait for its own commit.
 #[test]
 fn commands_of_a_pipeline_share_an_entry() {
     let mut member = Member::new();
@@ -85,8 +86,8 @@ fn a_command_that_stays_out_of_the_log_can_come_between_writes() {
     );
 }
 
-/// A driver proposes the commands of its clients together. Each client must get its own replies, even if the last ones are missing because
-/// the others are large.
+/// A driver proposes the commands of its clients together. Each client must get its own replies,
+/// even if the last ones are missing because the others are large.
 #[test]
 fn clients_share_an_entry() {
     let mut member = Member::new();

@@ -66,7 +66,8 @@ fn a_protocol_error_closes_the_connection() {
     }
 }
 
-/// A web page can make a browser send this to a store that is only reachable from the browser's host.
+/// A web page can make a browser send this to a store that is only reachable from the browser's
+/// host.
 #[test]
 fn an_http_request_closes_the_connection_before_its_body_runs() {
     let mut member = Member::new();

@@ -1,4 +1,5 @@
-//! The same commands get the same replies from this store and from Redis. Requires `redis-server`, which needs Unix.
+//! The same commands get the same replies from this store and from Redis. Requires `redis-server`,
+//! which needs Unix.
 #![cfg(unix)]
 
 use std::cell::{Cell, RefCell};
@@ -117,7 +118,8 @@ impl Call {
     }
 }
 
-/// Commands with the kinds of their arguments: a key, a value, a number, a time, an option, a pattern, or many of them.
+/// Commands with the kinds of their arguments: a key, a value, a number, a time, an option, a
+/// pattern, or many of them.
 const COMMANDS: &[&str] = &[
     "APPEND k v",
     "DBSIZE",
@@ -173,8 +175,8 @@ const COMMANDS: &[&str] = &[
     "WATCH k*",
 ];
 
-/// A time to live that is at least a minute away from the previous thousand, even in milliseconds. With equal ones, the reply to
-/// `EXPIRE GT` would depend on the speed of this test.
+/// A time to live that is at least a minute away from the previous thousand, even in milliseconds.
+/// With equal ones, the reply to `EXPIRE GT` would depend on the speed of this test.
 fn distinct_time() -> u32 {
     thread_local!(static MINUTE: Cell<u32> = const { Cell::new(0) });
     MINUTE.set((MINUTE.get() + 389) % 1009);
@@ -234,7 +236,8 @@ impl Arbitrary for Call {
 const HELLO: [&[u8]; 2] = [b"HELLO 2\r\n", b"HELLO 3\r\n"];
 
 thread_local! {
-    /// The Redis server of this test. It is stored here because a quickcheck property cannot capture it.
+    /// The Redis server of this test. It is stored here because a quickcheck property cannot
+    /// capture it.
     static REDIS: RefCell<Option<Redis>> = const { RefCell::new(None) };
 }
 
@@ -280,7 +283,8 @@ fn two_clients_get_the_same_replies_as_from_redis() {
     });
 }
 
-/// If commands did not run in order, a read in a pipeline could miss an earlier write, or see a later one.
+/// If commands did not run in order, a read in a pipeline could miss an earlier write, or see a
+/// later one.
 #[test]
 fn a_pipeline_gets_the_same_replies_as_single_commands() {
     check("pipeline", |calls| {

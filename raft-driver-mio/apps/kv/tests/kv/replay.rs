@@ -63,7 +63,8 @@ fn checksum(version: u32) -> u32 {
     sum.finalize()
 }
 
-/// The checksum comes from running this test on the last release that supported only version 1. Never change it.
+/// The checksum comes from running this test on the last release that supported only version 1.
+/// Never change it.
 #[test]
 fn version_1_entries_give_the_same_replies_and_images_as_the_old_release() {
     assert_eq!(checksum(1), 3_133_789_825);

@@ -1,4 +1,5 @@
-//! The rules of a restore that the store's swarm does not reach, because all its members respond promptly and know the mark.
+//! The rules of a restore that the store's swarm does not reach, because all its members respond
+//! promptly and know the mark.
 
 use std::time::Duration;
 

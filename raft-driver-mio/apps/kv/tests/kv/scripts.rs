@@ -2,8 +2,9 @@
 
 use super::member::{Member, bulk};
 
-/// Scripts for the arguments `lock me 90000 0`. Each comes with its replies for a lock that is missing, held by another client, held, and
-/// held without an expiry, followed by the remaining seconds of the held lock. `redis.rs` checks them against Redis.
+/// Scripts for the arguments `lock me 90000 0`. Each comes with its replies for a lock that is
+/// missing, held by another client, held, and held without an expiry, followed by the remaining
+/// seconds of the held lock. `redis.rs` checks them against Redis.
 pub(crate) const LOCKS: &[(&str, &str)] = &[
     (
         "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end",

@@ -7,7 +7,8 @@ use raft_kv::{Leader, Members};
 
 use super::service::Server;
 
-/// Reports the members, which are `host1` and so on. The first is this member, which names itself unless the leader is among them.
+/// Reports the members, which are `host1` and so on. The first is this member, which names itself
+/// unless the leader is among them.
 fn report(server: &mut Server, ids: &[u64], leader: Leader) {
     let leads = |id: &u64| leader == Leader::Known(NodeId(*id));
     server.service.set_members(Members {

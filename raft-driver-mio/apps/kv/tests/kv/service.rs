@@ -1,4 +1,5 @@
-//! The scheduling and batching of the service, on a mock host that responds only when the test lets it.
+//! The scheduling and batching of the service, on a mock host that responds only when the test lets
+//! it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};

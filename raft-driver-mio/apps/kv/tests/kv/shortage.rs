@@ -12,7 +12,8 @@ use super::service::{SECOND, Server};
 
 const MIB: u64 = 1 << 20;
 
-/// The report of a node whose resident memory takes these values, in MiB of 1,000, while it retains old values.
+/// The report of a node whose resident memory takes these values, in MiB of 1,000, while it retains
+/// old values.
 fn report(node: u64, resident: &[u64]) -> Command {
     let mut guard = MemoryGuard::new(NodeId(node));
     for resident in resident {

@@ -6,7 +6,8 @@ use raft_replica::StateMachine;
 
 use super::member::Member;
 
-/// Members have different clocks. They would disagree on which keys exist if reads used the local clock.
+/// Members have different clocks. They would disagree on which keys exist if reads used the local
+/// clock.
 #[test]
 fn a_key_exists_until_an_entry_removes_it() {
     let mut member = Member::new();
@@ -52,7 +53,8 @@ fn the_time_of_day_does_not_matter_after_the_command() {
     assert_eq!(member.run(&mut connection, "EXISTS a"), ":0\r\n");
 }
 
-/// A new leader resumes cluster time from the last entry. Without regular entries, a lock in an idle cluster could live twice as long.
+/// A new leader resumes cluster time from the last entry. Without regular entries, a lock in an
+/// idle cluster could live twice as long.
 #[test]
 fn the_log_records_the_time_while_keys_expire() {
     let mut member = Member::new();
@@ -122,7 +124,8 @@ fn a_key_is_gone_in_time_however_many_others_expire() {
     }
 }
 
-/// The stored replies may have filled the disks, and then no client can write the entry that would remove them.
+/// The stored replies may have filled the disks, and then no client can write the entry that would
+/// remove them.
 #[test]
 fn the_replies_of_once_expire_without_any_client() {
     let mut member = Member::new();

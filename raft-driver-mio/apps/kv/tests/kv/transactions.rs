@@ -1,4 +1,5 @@
-//! A transaction runs completely or not at all, and no command runs without the one that should guard it.
+//! A transaction runs completely or not at all, and no command runs without the one that should
+//! guard it.
 
 use allocation_counter::measure;
 use raft_kv::Next;

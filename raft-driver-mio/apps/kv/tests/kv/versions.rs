@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::member::Member;
 
-/// A state machine that supports only version 1. `replay.rs` shows that it behaves like the released one.
+/// A state machine that supports only version 1. `replay.rs` shows that it behaves like the
+/// released one.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 struct Old(Store);
@@ -147,7 +148,8 @@ fn an_unknown_command_or_field_stops_a_member_unless_the_field_is_empty() {
     ));
 }
 
-/// A later version may give a known command another meaning, so a member that applied it would diverge.
+/// A later version may give a known command another meaning, so a member that applied it would
+/// diverge.
 #[test]
 fn a_known_command_of_a_later_version_stops_a_member() {
     let apply = |version| {

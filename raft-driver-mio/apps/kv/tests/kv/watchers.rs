@@ -6,7 +6,8 @@ use super::service::{SECOND, Server};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Every way to wait for the key or channel `config:#`, with what that client receives when it changes.
+/// Every way to wait for the key or channel `config:#`, with what that client receives when it
+/// changes.
 const WAITS: [(&str, &str); 8] = [
     ("XREAD BLOCK 0 STREAMS changes:config:#: $", "set"),
     ("XREAD BLOCK 900000 STREAMS changes:config:#: $", "set"),

@@ -1,6 +1,7 @@
 //! Finds the statements in which `changes()` or `last_insert_rowid()` would be wrong.
 //!
-//! FTS5 and R-tree store their rows with statements of their own on the same connection, and those set both counters.
+//! FTS5 and R-tree store their rows with statements of their own on the same connection, and those
+//! set both counters.
 
 use super::text;
 use crate::{Error, error::refuse};
@@ -20,8 +21,9 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    /// Call this for each step of a trigger, and at the end of each statement. FTS5 writes what it has buffered when the next statement
-    /// begins, so the count can change even after its own statement has ended.
+    /// Call this for each step of a trigger, and at the end of each statement. FTS5 writes what it
+    /// has buffered when the next statement begins, so the count can change even after its own
+    /// statement has ended.
     ///
     /// `readers` names the tables, views and triggers whose definitions call `changes()`.
     pub(super) fn check_count(&self, sql: &str, readers: &[String]) -> Result<(), Error> {
@@ -44,7 +46,8 @@ impl Counters {
         }
     }
 
-    /// Call this for each statement. SQLite restores the rowid after a trigger, and sets it after an `INSERT`, so the text suffices.
+    /// Call this for each statement. SQLite restores the rowid after a trigger, and sets it after
+    /// an `INSERT`, so the text suffices.
     pub(crate) fn check_rowid(
         &mut self,
         sql: &str,

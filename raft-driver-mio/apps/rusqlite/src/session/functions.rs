@@ -18,7 +18,8 @@ const TIME_ZONE: &str = "a write cannot use the host's time zone: use an offset,
 /// How many results of date functions are kept, and the size of the largest call among them.
 const MAX_CALLS: usize = 256;
 const MAX_CALL: usize = 1024;
-/// Which of the functions that are not deterministic to replace, as a condition on `pragma_function_list`.
+/// Which of the functions that are not deterministic to replace, as a condition on
+/// `pragma_function_list`.
 const REPLACED: &str = "builtin AND name NOT IN ('last_insert_rowid', 'changes') OR name IN ('fts3_tokenizer', 'fts5_locale')";
 
 /// The name and the number of arguments of each function to replace, as a new connection has them.
@@ -57,8 +58,8 @@ pub(super) fn replace(db: &Connection, state: &Arc<Mutex<State>>) -> Result<()> 
     Ok(())
 }
 
-/// A reader never writes, so it would return zero for each of these. The authorizer cannot refuse them, because it also sees the default of
-/// each column that a query reads.
+/// A reader never writes, so it would return zero for each of these. The authorizer cannot refuse
+/// them, because it also sees the default of each column that a query reads.
 pub(super) fn refuse_counters(db: &Connection, state: &Arc<Mutex<State>>) -> Result<()> {
     for name in ["last_insert_rowid", "changes", "total_changes"] {
         let state = Arc::clone(state);
@@ -70,7 +71,8 @@ pub(super) fn refuse_counters(db: &Connection, state: &Arc<Mutex<State>>) -> Res
     Ok(())
 }
 
-/// Uses the command's clock and random numbers in place of the host's. Without them, their functions are refused.
+/// Uses the command's clock and random numbers in place of the host's. Without them, their
+/// functions are refused.
 fn evaluate(run: &mut Run, dates: &mut Dates, name: &str, call: &Context) -> Result<Value> {
     let now = run.inputs.map(|inputs| inputs.0);
     let mut date = |name, now| dates.call(name, call, now);

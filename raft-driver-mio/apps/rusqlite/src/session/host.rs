@@ -1,10 +1,12 @@
-//! Separates the errors that every member gets from those of this host. If a host's error became the result of a command, that member
-//! would skip the command. If a command's error counted as the host's, it would stop all members.
+//! Separates the errors that every member gets from those of this host. If a host's error became
+//! the result of a command, that member would skip the command. If a command's error counted as the
+//! host's, it would stop all members.
 //!
-//! A procedure may ignore or wrap an error of SQLite, and then only `errno` is left of it. But the application sets `errno` too, for
-//! example when it logs to a full volume. What it leaves between two statements is discarded. What it leaves during a statement, in a
-//! function or between two rows, cannot be told from SQLite's. Such a batch runs again while SQLite keeps everything in memory, so that
-//! no failed write can be SQLite's.
+//! A procedure may ignore or wrap an error of SQLite, and then only `errno` is left of it. But the
+//! application sets `errno` too, for example when it logs to a full volume. What it leaves between
+//! two statements is discarded. What it leaves during a statement, in a function or between two
+//! rows, cannot be told from SQLite's. Such a batch runs again while SQLite keeps everything in
+//! memory, so that no failed write can be SQLite's.
 
 use std::io::{self, ErrorKind, Write};
 use std::{cell::Cell, path::Path};
@@ -94,7 +96,8 @@ pub(super) fn note() {
 
 pub(super) fn note_rollback() {
     note();
-    // SQLite reports `EIO` from a read as corruption. If it has lost its access to the file, undoing the command fails too.
+    // SQLite reports `EIO` from a read as corruption. If it has lost its access to the file,
+    // undoing the command fails too.
     use ErrorKind::{ConnectionRefused, FileTooLarge, PermissionDenied, ReadOnlyFilesystem};
     let is_from_log = host_cause().is_some()
         || matches!(
@@ -142,7 +145,8 @@ fn os_error(code: i32) -> io::Error {
 }
 
 impl<P: Procedure> Guarded<P> {
-    /// Fails if a procedure has hidden corruption. After meeting that, SQLite refuses every write until the transaction ends.
+    /// Fails if a procedure has hidden corruption. After meeting that, SQLite refuses every write
+    /// until the transaction ends.
     pub(super) fn reveal_corruption(&self) -> rusqlite::Result<()> {
         if self.db.is_autocommit() {
             Ok(())
@@ -208,7 +212,8 @@ impl<P: Procedure> Guarded<P> {
         self.db.query_row(sql, [i64::MAX], |_| Ok(())).is_ok()
     }
 
-    /// On a disk that really is full, this returns that error, because a large write may not fit into the memory.
+    /// On a disk that really is full, this returns that error, because a large write may not fit
+    /// into the memory.
     pub(super) fn restart_in_memory(&self) -> io::Result<Written<P>> {
         let dir = Path::new(self.db.path().unwrap_or_default()).with_file_name("");
         let probe =
@@ -229,7 +234,8 @@ impl<P: Procedure> Guarded<P> {
         usual.map_or(Ok(()), |storage| self.set_storage(storage, true))
     }
 
-    /// The files of the temporary database keep their size until they are closed. Call this between two batches.
+    /// The files of the temporary database keep their size until they are closed. Call this between
+    /// two batches.
     pub(super) fn close_temp_files(&self) -> rusqlite::Result<()> {
         let usual = self.temp_store()?;
         self.set_storage(MEMORY, true)?;
@@ -270,7 +276,8 @@ fn is_shared(error: &rusqlite::Error, seen: &Seen, is_migration: bool) -> bool {
     match code & 0xff {
         // SQLite refuses to allocate 2 GB at once, without asking the system.
         ffi::SQLITE_NOMEM => !seen.any && !has_heap_limit(),
-        // SQL can leave an index that does not match its table. The schema was loaded just before the migration.
+        // SQL can leave an index that does not match its table. The schema was loaded just before
+        // the migration.
         ffi::SQLITE_CORRUPT => {
             matches!(code, ffi::SQLITE_CORRUPT_VTAB | ffi::SQLITE_CORRUPT_INDEX)
                 || (is_migration && error.to_string().starts_with("malformed database schema"))
@@ -285,8 +292,8 @@ fn is_shared(error: &rusqlite::Error, seen: &Seen, is_migration: bool) -> bool {
     }
 }
 
-/// Decoders that work in memory return `io::Error` too, but only a system call gives it a code. An error of SQLite inside one shows by
-/// itself, unless a limit on SQLite's heap has caused it.
+/// Decoders that work in memory return `io::Error` too, but only a system call gives it a code. An
+/// error of SQLite inside one shows by itself, unless a limit on SQLite's heap has caused it.
 fn comes_from_host(error: &io::Error) -> bool {
     let payload = error.get_ref().map(|inner| inner as &dyn std::error::Error);
     let mut causes = std::iter::successors(payload, |cause| (*cause).source());

@@ -17,8 +17,9 @@ use crate::{
 const MAX_SCRIPT: usize = 256 << 10;
 /// How many characters of an edited line are shown. A whole script may be one line.
 const EXCERPT: usize = 160;
-/// These names mean something else without such a column. Adding or removing one would change the condition of an index, and a later write
-/// would find that index corrupt on every member. The table is identified by its row in the schema, which a new name does not change.
+/// These names mean something else without such a column. Adding or removing one would change the
+/// condition of an index, and a later write would find that index corrupt on every member. The
+/// table is identified by its row in the schema, which a new name does not change.
 const AMBIGUOUS_COLUMNS: &str =
     "SELECT group_concat(lower(c.name)) FROM sqlite_schema t, pragma_table_xinfo(t.name, 'main') c
     WHERE t.rowid = ? AND lower(c.name) IN ('rowid', 'oid', '_rowid_', 'true', 'false')";
@@ -26,7 +27,8 @@ const AMBIGUOUS_COLUMNS: &str =
 const PRAGMA_TABLE: &str = r"SELECT 1 FROM sqlite_schema WHERE name LIKE 'pragma\_%' ESCAPE '\'";
 const NUMBERED_COLUMN: &str = r#"SELECT 1 FROM (SELECT * FROM sqlite_schema UNION ALL SELECT * FROM temp.sqlite_schema)
     WHERE type = 'table' AND instr(sql, ':3"') AND instr(sql, ':4"')"#;
-/// SQLite takes `NAME_content` for a part of the virtual table, and makes it read-only. An index on a real part can damage that table.
+/// SQLite takes `NAME_content` for a part of the virtual table, and makes it read-only. An index on
+/// a real part can damage that table.
 const INSIDE_VIRTUAL_TABLE: &str = "SELECT t.type, t.name, v.name FROM sqlite_schema v CROSS JOIN sqlite_schema t
     WHERE v.type = 'table' AND v.rootpage = 0 AND t.sql NOTNULL AND lower(substr(t.tbl_name, 1, length(v.name))) = lower(v.name)
     AND iif(t.type = 'table', t.name LIKE '%_content' AND t.sql NOT GLOB '*(id INTEGER PRIMARY KEY, c[0-9]*', true)
@@ -46,8 +48,8 @@ pub(crate) fn applied(db: &Connection) -> rusqlite::Result<BTreeMap<u32, String>
     .map(BTreeMap::from_iter)
 }
 
-/// The lines that count, with their numbers. A checkout on Windows or an editor may have changed the ends of lines, and a formatter their
-/// indentation.
+/// The lines that count, with their numbers. A checkout on Windows or an editor may have changed
+/// the ends of lines, and a formatter their indentation.
 fn lines(script: &str) -> impl Iterator<Item = (usize, &str)> {
     let all = script.trim_start_matches('\u{feff}').trim_end().lines();
     (1..)
@@ -102,7 +104,8 @@ pub(crate) fn check_virtual_tables(db: &Connection) -> Result<(), Error> {
     }
 }
 
-/// SQLite refuses some of these names by itself. Earlier releases have stored our refusal as the result.
+/// SQLite refuses some of these names by itself. Earlier releases have stored our refusal as the
+/// result.
 fn keep_our_words(error: rusqlite::Error) -> Error {
     let error = Error::from(error);
     let message = error.message();
@@ -118,7 +121,8 @@ impl<P: Procedure> Guarded<P> {
         Self::open(":memory:".as_ref(), true)
     }
 
-    /// A database in memory that has our tables and an open transaction, for [`try_script`](Self::try_script).
+    /// A database in memory that has our tables and an open transaction, for
+    /// [`try_script`](Self::try_script).
     pub(crate) fn scratch() -> Result<Self, Error> {
         let mut scratch = Self::empty()?;
         scratch.db.execute_batch(PROGRESS_TABLE)?;
@@ -158,7 +162,8 @@ impl<P: Procedure> Guarded<P> {
         Ok(old.check_none_added(&self.db)?)
     }
 
-    /// Runs a script by the rules for migrations, in the open transaction of a database that is not replicated.
+    /// Runs a script by the rules for migrations, in the open transaction of a database that is not
+    /// replicated.
     pub(crate) fn try_script(&self, script: &str) -> Result<(), Error> {
         self.try_with(Run::default(), script).0
     }
@@ -190,7 +195,8 @@ impl<P: Procedure> Guarded<P> {
         }
     }
 
-    /// Releases up to 0.1.8 have failed on this, because their SQLite copied the comment into the table's definition. So it must still fail.
+    /// Releases up to 0.1.8 have failed on this, because their SQLite copied the comment into the
+    /// table's definition. So it must still fail.
     fn check_added_column(&self, table: &str, sql: &str) -> Result<(), Error> {
         let adds = text::tokens(sql).any(|token| token.eq_ignore_ascii_case("add"));
         if !adds || !text::ends_with_open_comment(sql) {

@@ -1,7 +1,8 @@
 //! Runs statements, migrations and procedures so that all members agree.
 //!
-//! Members end their batches, roll back, restart and import at different points. The invariant is that a command's result depends only on
-//! the stored data and on the command, and never on what earlier commands have left on the connection.
+//! Members end their batches, roll back, restart and import at different points. The invariant is
+//! that a command's result depends only on the stored data and on the command, and never on what
+//! earlier commands have left on the connection.
 
 mod corruption;
 pub(crate) mod counters;
@@ -38,8 +39,9 @@ use host::Ending;
 use schema::Schema;
 use state::{Mode, Run, State};
 
-/// Members compare these definitions, so they must not change. `raft_versions` has the highest revision of our rules, and the highest
-/// version of the application, that have written to the database.
+/// Members compare these definitions, so they must not change. `raft_versions` has the highest
+/// revision of our rules, and the highest version of the application, that have written to the
+/// database.
 pub(crate) const TABLES: &str = "BEGIN;
     CREATE TABLE IF NOT EXISTS raft_migrations(number INTEGER PRIMARY KEY, script TEXT);
     CREATE TABLE IF NOT EXISTS raft_engines(node INTEGER PRIMARY KEY, engine TEXT, revision INTEGER);
@@ -57,9 +59,11 @@ const RESET_COUNTERS: [&str; 2] = [
     "REPLACE INTO raft_reset VALUES(0)",
     "DELETE FROM raft_reset WHERE 0",
 ];
-/// A savepoint makes virtual tables write what they have buffered. Otherwise FTS5's index would depend on where batches end.
+/// A savepoint makes virtual tables write what they have buffered. Otherwise FTS5's index would
+/// depend on where batches end.
 const FLUSH: [&str; 2] = ["SAVEPOINT raft_reset", "RELEASE raft_reset"];
-/// With `contentless_delete`, FTS5 also counts rows without words, and only a rollback resets that count.
+/// With `contentless_delete`, FTS5 also counts rows without words, and only a rollback resets that
+/// count.
 const FLUSH_AND_RESET: [&str; 3] = [FLUSH[0], "ROLLBACK TO raft_reset", FLUSH[1]];
 const CACHED_STATEMENTS: usize = 256;
 /// Where the clock of a test begins: 2030-01-01, in milliseconds.
@@ -90,8 +94,9 @@ impl<P: Procedure> Guarded<P> {
             .map(Error::Refused)
     }
 
-    /// Makes the connection like that of a member which has just started. A schema that was changed in memory can differ from a loaded
-    /// one, for example in its statistics and in the order of its indexes.
+    /// Makes the connection like that of a member which has just started. A schema that was changed
+    /// in memory can differ from a loaded one, for example in its statistics and in the order of
+    /// its indexes.
     fn reload(&self) -> Result<()> {
         self.db.flush_prepared_statement_cache();
         self.db.execute_batch(RELOAD)?;
@@ -107,10 +112,12 @@ impl<P: Procedure> Guarded<P> {
             .try_for_each(|sql| self.db.prepare_cached(sql)?.raw_execute().map(drop))
     }
 
-    /// Removes the traces of earlier commands, turns the rules on, and returns those that need a trace.
+    /// Removes the traces of earlier commands, turns the rules on, and returns those that need a
+    /// trace.
     ///
-    /// The number of steps depends a little on what is cached, and so differs between members. A first pass therefore gets only half of
-    /// the limit. A command that needs more runs again on a reloaded connection, where all members count the same.
+    /// The number of steps depends a little on what is cached, and so differs between members. A
+    /// first pass therefore gets only half of the limit. A command that needs more runs again on a
+    /// reloaded connection, where all members count the same.
     fn begin(&self, command: &Command<P>, at: &At, pass: Pass) -> Result<trace::Checks> {
         let is_migration = matches!(command.work, Work::Migrate(..));
         let is_new_version = at.version > self.state().schema.version;
@@ -205,7 +212,8 @@ impl<P: Procedure> Guarded<P> {
         }
     }
 
-    /// Does now what SQLite would leave to the commit of the batch, where an error would stop every member.
+    /// Does now what SQLite would leave to the commit of the batch, where an error would stop every
+    /// member.
     fn complete(&self, run: &Run) -> Result<(), Error> {
         let resets = self.state().schema.counts_empty_rows;
         if run.changes_caches || !self.state().schema.virtual_tables.is_empty() {
@@ -340,7 +348,8 @@ impl<P: Procedure> Guarded<P> {
         if refusal.is_none() {
             result = result.and_then(|output| self.complete(&run).map(|()| output));
         }
-        // No code of the application has run since the reset. SQLite ignores some errors while it loads statistics.
+        // No code of the application has run since the reset. SQLite ignores some errors while it
+        // loads statistics.
         host_cause().map_or(Ok(()), Err)?;
         host::note();
         let result = match self.separate(result, &command.work)? {
@@ -355,7 +364,8 @@ impl<P: Procedure> Guarded<P> {
         self.clean_up(&run, &error).map_err(failure)?;
         let error = rules::explain(error);
         Ok(match &command.work {
-            // Some expressions make SQLite miss an entry on every member, but so does damage on one. Rebuilding is right for both.
+            // Some expressions make SQLite miss an entry on every member, but so does damage on
+            // one. Rebuilding is right for both.
             _ if error.code() == Some(ffi::SQLITE_CORRUPT_INDEX) && pass != Pass::Reindex => {
                 Written::Undecided(Pass::Reindex)
             }
@@ -389,7 +399,8 @@ impl<P: Procedure> Guarded<P> {
         Ok(())
     }
 
-    /// Whether a reader may serve another query. A virtual table may remember that it was interrupted.
+    /// Whether a reader may serve another query. A virtual table may remember that it was
+    /// interrupted.
     pub(crate) fn is_reusable(&self) -> bool {
         !self.state().was_cancelled
     }

@@ -1,8 +1,10 @@
-//! Turns the panic of a procedure into an error. Every member meets the same panic, at each start too, so it must not stop them.
+//! Turns the panic of a procedure into an error. Every member meets the same panic, at each start
+//! too, so it must not stop them.
 //!
-//! But `unwrap` also panics on a failure of one host, which must not become the result of a call. A failure that SQLite has met shows
-//! [by itself](super::host), as it does if a procedure ignores it. Any other counts if the message names it and `errno` confirms it.
-//! The message alone is no evidence, because it can contain a client's text.
+//! But `unwrap` also panics on a failure of one host, which must not become the result of a call. A
+//! failure that SQLite has met shows [by itself](super::host), as it does if a procedure ignores
+//! it. Any other counts if the message names it and `errno` confirms it. The message alone is no
+//! evidence, because it can contain a client's text.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -40,7 +42,8 @@ impl<P: Procedure> Guarded<P> {
             .iter()
             .find_map(|prefix| number_after(message, prefix))
         {
-            // The first backtrace of a process reads files, and so changes `errno`. A second run does not.
+            // The first backtrace of a process reads files, and so changes `errno`. A second run
+            // does not.
             Some(code) if !is_repeated => host::doubt(code),
             Some(code) if host::has_discarded(code) => {
                 return io::Error::from_raw_os_error(code).into();

@@ -1,6 +1,7 @@
 //! Runs a query, and interrupts it when its future is dropped.
 //!
-//! A [`Cancellation`] belongs to one call, and knows the connection only while that call runs. So it cannot reach the next one.
+//! A [`Cancellation`] belongs to one call, and knows the connection only while that call runs. So
+//! it cannot reach the next one.
 
 use std::mem;
 use std::sync::{Arc, Mutex};
@@ -21,7 +22,8 @@ struct Call {
 }
 
 impl Cancellation {
-    /// SQLite forgets an interrupt when the next statement begins, so the callbacks of the connection also ask this.
+    /// SQLite forgets an interrupt when the next statement begins, so the callbacks of the
+    /// connection also ask this.
     pub(super) fn is_requested(&self) -> bool {
         self.0.lock().unwrap().is_cancelled
     }

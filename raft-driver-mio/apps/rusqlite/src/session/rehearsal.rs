@@ -1,7 +1,9 @@
-//! Tries the pending migrations on a copy of the schema without rows, before any of them is proposed.
+//! Tries the pending migrations on a copy of the schema without rows, before any of them is
+//! proposed.
 //!
-//! A script that has run cannot be edited. So it must not leave a definition that SQLite accepts, but that fails the writes which use it.
-//! Only the proposer checks this, so no entry in a log changes its result.
+//! A script that has run cannot be edited. So it must not leave a definition that SQLite accepts,
+//! but that fails the writes which use it. Only the proposer checks this, so no entry in a log
+//! changes its result.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -57,8 +59,8 @@ pub(crate) fn definitions(db: &Connection) -> Result<Vec<String>> {
     select(db, schema::OBJECTS, |row| row.get(2))
 }
 
-/// A script can fail here only because the rows are missing. So unless it breaks a rule, the result ends with that script, and the real
-/// run decides.
+/// A script can fail here only because the rows are missing. So unless it breaks a rule, the result
+/// ends with that script, and the real run decides.
 pub(crate) fn rehearse<P: Procedure>(
     definitions: &[String],
     scripts: &[(u32, String)],
@@ -108,7 +110,8 @@ pub(crate) fn rehearse<P: Procedure>(
     }
 }
 
-/// A script may rename or rebuild a table that already has a fault, so only a greater number of faults of one kind is new.
+/// A script may rename or rebuild a table that already has a fault, so only a greater number of
+/// faults of one kind is new.
 fn first_new<'a>(all: &'a [Fault], known: &[Fault]) -> Option<&'a Fault> {
     let count = |list: &[Fault], fault: &Fault| {
         list.iter()
@@ -134,7 +137,8 @@ impl<P: Procedure> Guarded<P> {
         (result, run.rehearsal.unwrap_or_default())
     }
 
-    /// Compiles each kind of write to each table. That includes the defaults, constraints, indexes, triggers and views which it uses.
+    /// Compiles each kind of write to each table. That includes the defaults, constraints, indexes,
+    /// triggers and views which it uses.
     fn faults(&self) -> Result<Vec<Fault>> {
         // A script may have turned them off.
         self.db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
@@ -220,7 +224,8 @@ impl Instruction {
     }
 }
 
-/// The calls of these functions in a program, each with those of its arguments that are literal strings.
+/// The calls of these functions in a program, each with those of its arguments that are literal
+/// strings.
 fn calls<'a>(
     program: &'a [Instruction],
     functions: &'a [(String, i32)],
@@ -234,7 +239,8 @@ fn calls<'a>(
         let (name, arity) = functions
             .iter()
             .find(|(name, arity)| instruction.text == format!("{name}({arity})"))?;
-        // The first operand has a bit for each constant argument, and the second is the register of the first argument.
+        // The first operand has a bit for each constant argument, and the second is the register of
+        // the first argument.
         let constants = instruction.p1 as u32;
         let first = instruction.p2;
         let count = u32::try_from(*arity).unwrap_or(u32::BITS - constants.leading_zeros());

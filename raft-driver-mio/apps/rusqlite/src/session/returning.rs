@@ -1,7 +1,8 @@
 //! Refuses `RETURNING` in an `INSERT` into a virtual table.
 //!
 //! SQLite evaluates that clause before the table has stored the row. So the id is -1 for FTS5, and
-//! NULL for an R-tree. SQLite itself refuses the clause in an `UPDATE` or a `DELETE` of such a table.
+//! NULL for an R-tree. SQLite itself refuses the clause in an `UPDATE` or a `DELETE` of such a
+//! table.
 
 use super::text;
 use crate::{Error, error::refuse};

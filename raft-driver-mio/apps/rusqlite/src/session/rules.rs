@@ -1,8 +1,9 @@
-//! Refuses SQL that could end the batch's transaction, reach other files, or give the members different results. To change a rule for
-//! writes is to change their results, so it needs a new [revision](crate::command::REVISION).
+//! Refuses SQL that could end the batch's transaction, reach other files, or give the members
+//! different results. To change a rule for writes is to change their results, so it needs a new
+//! [revision](crate::command::REVISION).
 //!
-//! The authorizer also sees the statements of FTS5 and R-tree, but only when a connection first uses such a table. A rule that refused one
-//! of those would make a restarted member skip a write.
+//! The authorizer also sees the statements of FTS5 and R-tree, but only when a connection first
+//! uses such a table. A rule that refused one of those would make a restarted member skip a write.
 
 use rusqlite::hooks::{
     AuthAction::*, AuthContext, Authorization, Authorization::*, TransactionOperation,
@@ -65,7 +66,8 @@ const REMEDIES: [(&str, &str); 5] = [
     ),
 ];
 
-/// Adds the remedy to an error that our rules have caused. This changes only the wording, so SQLite may change its own.
+/// Adds the remedy to an error that our rules have caused. This changes only the wording, so SQLite
+/// may change its own.
 pub(super) fn explain(error: Error) -> Error {
     let message = error.message();
     let is_from_trigger = error.code() == Some(rusqlite::ffi::SQLITE_CONSTRAINT_TRIGGER);
@@ -77,7 +79,8 @@ pub(super) fn explain(error: Error) -> Error {
     }
 }
 
-/// Members store a refusal in the words of its revision. So only the member that was called can say what later ones have added.
+/// Members store a refusal in the words of its revision. So only the member that was called can say
+/// what later ones have added.
 pub(crate) fn reword(reason: String) -> String {
     if reason == SCHEMA {
         SCHEMA_OR_ANALYZE.into()
@@ -109,7 +112,8 @@ fn lists(list: &str, name: &str) -> bool {
 /// SQLite calls this for each action of a statement, while it compiles it.
 pub(super) fn authorize(state: &mut State, context: AuthContext) -> Authorization {
     let verdict = match (state.run.mode, context.action) {
-        // FTS5 asks whether another connection has written, which none does. The value would differ between members.
+        // FTS5 asks whether another connection has written, which none does. The value would differ
+        // between members.
         (
             _,
             Pragma {
@@ -163,7 +167,8 @@ fn in_write(state: &mut State, context: AuthContext) -> Result<Authorization, St
         | Delete {
             table_name: "sqlite_master",
         } => Err(SCHEMA.into()),
-        // A connection reads them only with the schema, so a restarted member would choose other plans.
+        // A connection reads them only with the schema, so a restarted member would choose other
+        // plans.
         Insert { table_name } | Update { table_name, .. } | Delete { table_name }
             if table_name.starts_with("sqlite_stat") =>
         {
@@ -194,7 +199,8 @@ fn is_in_temp(context: &AuthContext) -> bool {
     }
 }
 
-/// A script may keep rows in a table, which it must drop again. Our checks of the schema see only the main database.
+/// A script may keep rows in a table, which it must drop again. Our checks of the schema see only
+/// the main database.
 fn in_temp(state: &mut State, context: AuthContext) -> Result<Authorization, String> {
     match context.action {
         // It cannot be dropped, and would hide the main database's.
@@ -287,7 +293,8 @@ fn pragma(state: &mut State, name: &str, value: Option<&str>) -> Result<Authoriz
             run.has_skipped_keys = true;
             Ok(Allow)
         }
-        // SQLite ignores this inside a transaction. A script that turns the keys off must not cascade, so the session does it.
+        // SQLite ignores this inside a transaction. A script that turns the keys off must not
+        // cascade, so the session does it.
         (Mode::Migrate, "foreign_keys", _) => {
             run.keys_are_off = value.map_or(run.keys_are_off, |value| !lists("1 on true yes", value));
             Ok(Ignore)

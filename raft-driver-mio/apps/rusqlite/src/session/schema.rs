@@ -8,8 +8,9 @@ use twox_hash::XxHash64;
 use super::{foreign_keys, text};
 use crate::store::select;
 
-/// The kind, the name and the definition of what an application has created. SQLite creates its own tables and those of a virtual table
-/// by itself. Tables come first, because the rest depends on them.
+/// The kind, the name and the definition of what an application has created. SQLite creates its own
+/// tables and those of a virtual table by itself. Tables come first, because the rest depends on
+/// them.
 pub(crate) const OBJECTS: &str = r"SELECT type, name, sql FROM sqlite_schema WHERE sql NOTNULL AND name NOT LIKE 'sqlite\_%' ESCAPE '\'
     AND NOT (type = 'table' AND name IN (SELECT name FROM pragma_table_list WHERE type = 'shadow'))
     ORDER BY type != 'table', type = 'trigger', rowid";
@@ -64,7 +65,8 @@ impl Schema {
         })
     }
 
-    /// FTS5 reads its options at the first search, and before that, 'rebuild' stores a wrong count of their changes.
+    /// FTS5 reads its options at the first search, and before that, 'rebuild' stores a wrong count
+    /// of their changes.
     pub(super) fn load_search_options(&self, db: &Connection) -> Result<()> {
         for table in &self.virtual_tables {
             let result = db.execute_batch(&format!(r#"SELECT 1 FROM {}('""')"#, quote(table)));
@@ -137,8 +139,9 @@ pub(crate) fn stored_tables(db: &Connection) -> Result<Vec<Table>> {
         .collect()
 }
 
-/// Hashes whatever can affect a later result, which includes rowids, statistics and the order of the schema. Members of different releases
-/// compare this hash, so it must not change: XXH64 over each value's type, its length and its bytes, with numbers in little-endian order.
+/// Hashes whatever can affect a later result, which includes rowids, statistics and the order of
+/// the schema. Members of different releases compare this hash, so it must not change: XXH64 over
+/// each value's type, its length and its bytes, with numbers in little-endian order.
 pub(crate) fn fingerprint(db: &Connection) -> Result<u64> {
     let mut hasher = XxHash64::with_seed(0);
     // With `sums`, this also returns a hash that does not depend on the order of the rows.
@@ -174,8 +177,9 @@ pub(crate) fn fingerprint(db: &Connection) -> Result<u64> {
             }
             continue;
         };
-        // Only some versions of SQLite obey `NOT INDEXED` here, and the released hash is that of the index which the planner prefers. So
-        // the table itself counts only if its rows differ from those.
+        // Only some versions of SQLite obey `NOT INDEXED` here, and the released hash is that of
+        // the index which the planner prefers. So the table itself counts only if its rows differ
+        // from those.
         let planned = scan(&mut hasher, &rows, true)?;
         let stored = format!("{rows} INDEXED BY {key}");
         let stored = scan(&mut XxHash64::with_seed(0), &stored, true)?;

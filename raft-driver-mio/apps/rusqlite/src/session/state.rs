@@ -19,7 +19,8 @@ const LAST_ROWID: &str = "the rowid 9223372036854775807 is reserved, because lat
 pub(super) struct State {
     pub(super) writes: bool,
     pub(super) schema: Schema,
-    /// Whether the open transaction has changed something that the connection caches, so that a rollback must reload it.
+    /// Whether the open transaction has changed something that the connection caches, so that a
+    /// rollback must reload it.
     pub(super) has_changed_caches: bool,
     /// The usual `PRAGMA temp_store`, while a batch [runs in memory](host).
     pub(super) temp_store: Option<u8>,
@@ -100,8 +101,8 @@ impl Run {
     }
 }
 
-/// Call this before the connection closes. rusqlite 0.44 frees the closure of the rollback hook first, and then closing calls it if a
-/// transaction is open.
+/// Call this before the connection closes. rusqlite 0.44 frees the closure of the rollback hook
+/// first, and then closing calls it if a transaction is open.
 pub(super) fn unwatch(db: &mut Connection) {
     let _ = db.rollback_hook(None::<fn()>);
 }
@@ -131,7 +132,8 @@ pub(super) fn watch(db: &mut Connection, shared: &Arc<Mutex<State>>) -> Result<(
         host::note_rollback();
         state.lock().unwrap().run.has_ended_transaction = true
     }))?;
-    // After an error has ended the transaction, the next statement of a procedure would commit by itself.
+    // After an error has ended the transaction, the next statement of a procedure would commit by
+    // itself.
     let state = Arc::clone(shared);
     db.commit_hook(Some(move || state.lock().unwrap().run.mode != Mode::Own))
 }

@@ -40,7 +40,8 @@ impl<P: Procedure> Guarded<P> {
         statements.iter().enumerate().map(run).collect()
     }
 
-    /// This bypasses the cache of statements, in which a procedure could find it already authorized.
+    /// This bypasses the cache of statements, in which a procedure could find it already
+    /// authorized.
     fn analyze(&self, Statement(sql, values): &Statement) -> Result<Outcome, Error> {
         text::check(sql, MAX_SQL)?;
         self.state().run.mode = Mode::Analyze;

@@ -1,12 +1,12 @@
-//! Searches the text of SQL. It cannot name a table or a function without spelling it out, so no parser is needed. Unless a search
-//! says otherwise, it also finds a word in a string or a comment.
+//! Searches the text of SQL. It cannot name a table or a function without spelling it out, so no
+//! parser is needed. Unless a search says otherwise, it also finds a word in a string or a comment.
 
 use std::iter::Peekable;
 
 use crate::{Error, error::refuse};
 
-/// Our own tables, and those that describe the file. The authorizer cannot guard them, because it misses a table that only a
-/// `NATURAL JOIN` reads, and never sees a cached statement.
+/// Our own tables, and those that describe the file. The authorizer cannot guard them, because it
+/// misses a table that only a `NATURAL JOIN` reads, and never sees a cached statement.
 pub(crate) const RESERVED: &[&str] = &[
     "raft_progress",
     "raft_progress_probe",
@@ -36,7 +36,8 @@ pub(crate) fn find<'a>(sql: &str, names: &[&'a str]) -> Option<&'a str> {
         })
 }
 
-/// Whether the SQL may call the function with this name in lower case. A column of that name does not count.
+/// Whether the SQL may call the function with this name in lower case. A column of that name does
+/// not count.
 pub(crate) fn calls(sql: &str, name: &str) -> bool {
     let is_operator = ["like", "glob", "regexp", "match"].contains(&name);
     let is_call = |rest: &str| {
@@ -197,7 +198,8 @@ fn pieces(mut sql: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The step limit does not cover all of compiling, which can take quadratic time, so the length has a limit too.
+/// The step limit does not cover all of compiling, which can take quadratic time, so the length has
+/// a limit too.
 pub(super) fn check(sql: &str, limit: usize) -> Result<(), Error> {
     if sql.len() > limit {
         return refuse(format!(

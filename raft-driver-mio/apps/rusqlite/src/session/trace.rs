@@ -1,5 +1,5 @@
-//! Looks at the start and the end of each statement of a command. A procedure may ignore their errors, and the authorizer never sees a
-//! cached statement.
+//! Looks at the start and the end of each statement of a command. A procedure may ignore their
+//! errors, and the authorizer never sees a cached statement.
 
 use std::sync::Arc;
 
@@ -90,8 +90,9 @@ impl<P: Procedure> Guarded<P> {
         Ok(result)
     }
 
-    /// The refusal of a command whose transaction an error has ended. What it has done since has seen the state before the batch, which
-    /// differs between members. So only an error that it has passed on at once can remain its result.
+    /// The refusal of a command whose transaction an error has ended. What it has done since has
+    /// seen the state before the batch, which differs between members. So only an error that it has
+    /// passed on at once can remain its result.
     pub(super) fn explain_ending<T>(&self, run: &Run, result: &Result<T, Error>) -> Option<Error> {
         let is_too_big = result
             .as_ref()

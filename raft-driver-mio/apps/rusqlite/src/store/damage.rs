@@ -1,7 +1,8 @@
 //! Finds structural damage: pages or records that SQLite cannot read.
 //!
-//! Only a host or a bug of SQLite can cause that. But SQLite also reports corruption for an index that does not match its table, which SQL
-//! can cause on all members alike, and for some valid writes. So an error is only a suspicion until a check has confirmed it.
+//! Only a host or a bug of SQLite can cause that. But SQLite also reports corruption for an index
+//! that does not match its table, which SQL can cause on all members alike, and for some valid
+//! writes. So an error is only a suspicion until a check has confirmed it.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -13,22 +14,26 @@ use super::{errors::sqlite_error, select};
 
 pub(crate) const REMEDY: &str = "if another member is intact, stop this one, check its disk, move its directory `db` away, and start it \
     again; otherwise keep its files, and start a new cluster from a backup or from the rows that can be recovered";
-/// The check of the schema includes the list of free pages. A virtual table has no pages of its own.
+/// The check of the schema includes the list of free pages. A virtual table has no pages of its
+/// own.
 const TABLES: &str = r#"SELECT 'sqlite_schema'
     UNION ALL SELECT format('"%w"', name) FROM sqlite_schema WHERE type = 'table' AND rootpage > 0"#;
-/// Reading the last stored column decodes the header of each record. SQLite may ignore `NOT INDEXED` for a table without rowid.
+/// Reading the last stored column decodes the header of each record. SQLite may ignore
+/// `NOT INDEXED` for a table without rowid.
 const SCAN: &str = r#"SELECT format('SELECT count(typeof("%w")) FROM %s %s', c.name, ?1, coalesce(
         (SELECT format('INDEXED BY "%w"', i.name) FROM pragma_index_list(t.name) i, pragma_index_info(t.name) WHERE origin = 'pk'),
         'NOT INDEXED'))
     FROM sqlite_schema t, pragma_table_xinfo(t.name) c
     WHERE format('"%w"', t.name) = ?1 AND hidden != 2 ORDER BY pk > 0, cid DESC LIMIT 1"#;
-/// SQLite's check decodes no record of an index. These queries need nothing from the table, so a mismatch cannot fail them: SQLite
-/// tracks that only for the first 63 columns. No query can be made to scan a partial index.
+/// SQLite's check decodes no record of an index. These queries need nothing from the table, so a
+/// mismatch cannot fail them: SQLite tracks that only for the first 63 columns. No query can be
+/// made to scan a partial index.
 const INDEX_SCANS: &str = r#"SELECT format('SELECT count(typeof(%s)) FROM %s INDEXED BY "%w"', coalesce(
         (SELECT format('"%w"', k.name) FROM pragma_index_xinfo(i.name) k JOIN pragma_table_xinfo(t.name) USING (cid)
         WHERE hidden = 0 AND cid < 63 ORDER BY seqno DESC), 0), ?1, i.name)
     FROM sqlite_schema t, pragma_index_list(t.name) i WHERE format('"%w"', t.name) = ?1 AND NOT partial"#;
-/// SQLite reports pages first, under this heading, and then constraints and the contents of indexes.
+/// SQLite reports pages first, under this heading, and then constraints and the contents of
+/// indexes.
 const PAGES: &str = "*** in database main ***\n";
 /// SQLite forgets an interrupt that comes between two statements, so ending a check takes several.
 pub(super) const INTERRUPT_INTERVAL: Duration = Duration::from_millis(1);
@@ -50,7 +55,8 @@ impl Damage {
         self.finding.lock().unwrap().clone().map(|found| found.0)
     }
 
-    /// Takes the result of a complete check. One that began before a finding may have passed that page while it was still intact.
+    /// Takes the result of a complete check. One that began before a finding may have passed that
+    /// page while it was still intact.
     pub(super) fn checked(&self, began: Instant, result: Option<String>) {
         let mut finding = self.finding.lock().unwrap();
         if result.is_some() || finding.as_ref().is_some_and(|found| found.1 < began) {
@@ -86,8 +92,9 @@ pub(crate) fn or_corruption(result: Result<Option<String>>) -> Result<Option<Str
     }
 }
 
-/// Reads all tables and indexes, and describes the first damage. It takes one table at a time, because SQLite's check of the whole
-/// database would also compute every search index again, and would end at the first expression that fails.
+/// Reads all tables and indexes, and describes the first damage. It takes one table at a time,
+/// because SQLite's check of the whole database would also compute every search index again, and
+/// would end at the first expression that fails.
 pub fn find(db: &Connection) -> Result<Option<String>> {
     // The cache may still have a page that the file has lost.
     db.release_memory()?;

@@ -1,11 +1,12 @@
-//! Tells the shortages of a host, after which its member retries, from its failures, which stop the member. SQLite has no code for a quota
-//! or a lack of file descriptors, so this asks `errno`.
+//! Tells the shortages of a host, after which its member retries, from its failures, which stop the
+//! member. SQLite has no code for a quota or a lack of file descriptors, so this asks `errno`.
 
 use std::io::{self, ErrorKind, ErrorKind::StorageFull};
 
 use rusqlite::{Error, ErrorCode, ffi};
 
-/// "No such file" on all systems. SQLite sets it when it names a temporary file, so it counts as no cause.
+/// "No such file" on all systems. SQLite sets it when it names a temporary file, so it counts as no
+/// cause.
 const NO_FILE: i32 = 2;
 
 /// Forgets the errors of this thread's earlier system calls.
@@ -45,8 +46,9 @@ pub(crate) fn failure(error: Error) -> io::Error {
     io::Error::new(kind, error)
 }
 
-/// Converts the error of a file that this process has just created, and so may write to. If SQLite gets no descriptor for writing, it
-/// asks for one for reading, which may have become free meanwhile. Cleaning up can also overwrite `errno`.
+/// Converts the error of a file that this process has just created, and so may write to. If SQLite
+/// gets no descriptor for writing, it asks for one for reading, which may have become free
+/// meanwhile. Cleaning up can also overwrite `errno`.
 pub(super) fn of_new_file(error: io::Error) -> io::Error {
     match sqlite_error(&error).and_then(Error::sqlite_error_code) {
         Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly) => {

@@ -1,8 +1,9 @@
-//! Writes the pages of a pinned state, which is faster than its rows, and preserves rowids. Unlike SQLite's backup API, this needs no
-//! further copy on disk.
+//! Writes the pages of a pinned state, which is faster than its rows, and preserves rowids. Unlike
+//! SQLite's backup API, this needs no further copy on disk.
 //!
-//! No checkpoint passes a read transaction. So the file has every page of that state, except those in the frames of the write-ahead log
-//! that were not moved yet. If there are such frames, the transaction also keeps that log from starting over.
+//! No checkpoint passes a read transaction. So the file has every page of that state, except those
+//! in the frames of the write-ahead log that were not moved yet. If there are such frames, the
+//! transaction also keeps that log from starting over.
 
 use std::io::{self, Read, Seek, SeekFrom};
 use std::sync::{Arc, mpsc};
@@ -17,14 +18,16 @@ use crate::Procedure;
 const LOCK_PAGE: u64 = 1 << 30;
 /// A multiple of every page size, and a divisor of [`LOCK_PAGE`].
 const CHUNK: u64 = 256 << 10;
-/// The state is checked first, but an export that writes nothing counts as hanging. So a chunk waits no longer than this for the check.
+/// The state is checked first, but an export that writes nothing counts as hanging. So a chunk
+/// waits no longer than this for the check.
 const CHUNK_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) fn export<P: Procedure>(
     file: &OpenFile<P>,
     readers: &Readers<P>,
 ) -> io::Result<WriteImage> {
-    // No commit may come between the pin and the count of the frames, and the upkeep commits on this connection.
+    // No commit may come between the pin and the count of the frames, and the upkeep commits on
+    // this connection.
     let spare = file.spare();
     let pin = readers.take()?;
     let wal = checkpoint(&spare, "NOOP")?;

@@ -1,7 +1,8 @@
 //! The directory of a database.
 //!
-//! The database is the file `N.sqlite` with the highest number. An import writes `N+1.import` and renames it, so queries and exports in
-//! progress can finish on the old file. Old files are deleted in order, so the numbers never have a gap. Other files are left alone.
+//! The database is the file `N.sqlite` with the highest number. An import writes `N+1.import` and
+//! renames it, so queries and exports in progress can finish on the old file. Old files are deleted
+//! in order, so the numbers never have a gap. Other files are left alone.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -16,10 +17,11 @@ use super::errors::failure;
 pub(super) const DAMAGED: &str = "-damaged";
 /// The files beside a database.
 const SIDECARS: [&str; 4] = ["-wal", "-shm", "-journal", DAMAGED];
-/// A copy is synced after this many bytes. One large sync would delay those of the log on the same disk.
+/// A copy is synced after this many bytes. One large sync would delay those of the log on the same
+/// disk.
 pub(crate) const SYNC_STEP: u64 = 4 << 20;
-/// A member that was dropped in this process releases its lock a moment later. The lock is polled, because a blocking one has no
-/// timeout.
+/// A member that was dropped in this process releases its lock a moment later. The lock is polled,
+/// because a blocking one has no timeout.
 const LOCK_ATTEMPTS: u32 = 100;
 const LOCK_DELAY: Duration = Duration::from_millis(50);
 
@@ -45,8 +47,8 @@ pub(crate) fn lock(dir: &Path) -> io::Result<File> {
     Err(io::Error::new(ErrorKind::ResourceBusy, reason))
 }
 
-/// A container may have no other writable directory, and a statement that needs one would then stop every member. The setting holds for
-/// the whole process, so an earlier choice stays.
+/// A container may have no other writable directory, and a statement that needs one would then stop
+/// every member. The setting holds for the whole process, so an earlier choice stays.
 pub fn keep_temporary_files_in(dir: &Path) -> io::Result<()> {
     const PRAGMA: &str = "temp_store_directory";
     let db = Connection::open_in_memory().map_err(failure)?;

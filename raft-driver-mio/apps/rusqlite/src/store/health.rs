@@ -1,6 +1,7 @@
 //! Confirms suspected damage, and turns it and a lack of space into conditions of the member.
 //!
-//! Only the upkeep of the current file reports, so a late finding in a file that an import has replaced changes nothing.
+//! Only the upkeep of the current file reports, so a late finding in a file that an import has
+//! replaced changes nothing.
 
 use std::sync::{Arc, OnceLock, atomic::Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
@@ -13,7 +14,8 @@ use rusqlite::InterruptHandle;
 use super::{damage, files, pool::OpenFile, schedule::Sizes};
 use crate::{Procedure, session::Guarded};
 
-/// The pause after a check, as a multiple of its duration. A query on a mismatched index raises the suspicion each time that it runs.
+/// The pause after a check, as a multiple of its duration. A query on a mismatched index raises the
+/// suspicion each time that it runs.
 const PAUSE_FACTOR: u32 = 20;
 
 /// Adds a condition to the member's status, or ends it.
@@ -28,12 +30,14 @@ pub(super) struct Monitor<P> {
 
 enum Check {
     NotBefore(Instant),
-    /// It has a thread of its own, because checkpoints must continue meanwhile. The thread returns its duration.
+    /// It has a thread of its own, because checkpoints must continue meanwhile. The thread returns
+    /// its duration.
     Running(JoinHandle<Duration>, Arc<OnceLock<InterruptHandle>>),
 }
 
 impl<P: Procedure> Monitor<P> {
-    /// After a restart, a member that was damaged counts as such until a check finds it intact. It could otherwise be elected.
+    /// After a restart, a member that was damaged counts as such until a check finds it intact. It
+    /// could otherwise be elected.
     pub(super) fn new(file: Arc<OpenFile<P>>) -> Self {
         let mut monitor = Monitor {
             file,
@@ -71,7 +75,8 @@ impl<P: Procedure> Monitor<P> {
         }
     }
 
-    /// If the mark cannot be written or is lost, the comparison after the next start finds the damage again.
+    /// If the mark cannot be written or is lost, the comparison after the next start finds the
+    /// damage again.
     fn record_damage(&mut self) {
         let finding = self.file.damage.finding();
         let path = self.file.path.display();

@@ -1,5 +1,5 @@
-//! Turns an export into a database file. The file is checked before it gets its name, because a page can be damaged after the
-//! sender has checked it.
+//! Turns an export into a database file. The file is checked before it gets its name, because a
+//! page can be damaged after the sender has checked it.
 
 use std::io::{self, BufReader, ErrorKind::InvalidData, Read};
 use std::path::Path;

@@ -1,5 +1,6 @@
-//! SQLite as a [`Database`]: batches, the progress, checkpoints, exports and imports. One connection applies the commands, and queries run
-//! on other connections, which see only committed batches. What a command does is left to a [`Session`].
+//! SQLite as a [`Database`]: batches, the progress, checkpoints, exports and imports. One
+//! connection applies the commands, and queries run on other connections, which see only committed
+//! batches. What a command does is left to a [`Session`].
 
 pub(crate) mod damage;
 pub(crate) mod errors;
@@ -32,16 +33,17 @@ use upkeep::Upkeep;
 
 /// If an operator's shell holds a lock, the member waits.
 const WAIT_FOR_LOCKS: &str = "PRAGMA busy_timeout = 2000000000";
-/// In WAL mode, `synchronous = NORMAL` does not sync a commit, but a power cut corrupts nothing. SQLite's automatic checkpoints would run
-/// inside a commit.
+/// In WAL mode, `synchronous = NORMAL` does not sync a commit, but a power cut corrupts nothing.
+/// SQLite's automatic checkpoints would run inside a commit.
 const COMMITS: &str =
     "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0";
-/// With this `auto_vacuum`, the upkeep returns the space of deleted rows in steps. `FULL` would do that in their commit, which doubles
-/// the space that a large deletion needs.
+/// With this `auto_vacuum`, the upkeep returns the space of deleted rows in steps. `FULL` would do
+/// that in their commit, which doubles the space that a large deletion needs.
 const INCREMENTAL: u64 = 2;
 pub(crate) const PROGRESS_TABLE: &str =
     "CREATE TABLE IF NOT EXISTS raft_progress(key INTEGER PRIMARY KEY, value BLOB)";
-/// The growth of the file at the next checkpoint counts once the free space is at most this multiple of it.
+/// The growth of the file at the next checkpoint counts once the free space is at most this
+/// multiple of it.
 const GROWTH_FACTOR: u64 = 8;
 
 type Progress = BTreeMap<u64, Vec<u8>>;
@@ -69,7 +71,8 @@ pub(crate) enum Written<P: Procedure> {
     FalseReport(Failure, Option<Culprit>),
     /// It must be undone, and run again in a later pass.
     Undecided(Pass),
-    /// The session has rolled the whole batch back, which must run again as before. It does that at most once for each batch.
+    /// The session has rolled the whole batch back, which must run again as before. It does that at
+    /// most once for each batch.
     Restarted,
 }
 
@@ -167,8 +170,8 @@ impl<P: Procedure> Store<P> {
         Ok(writer)
     }
 
-    /// Undoes a failed command, by repeating those after the savepoint. That is cheaper than a savepoint for each, and also works if the
-    /// error has ended the transaction.
+    /// Undoes a failed command, by repeating those after the savepoint. That is cheaper than a
+    /// savepoint for each, and also works if the error has ended the transaction.
     fn undo(&mut self) -> io::Result<()> {
         self.begin()?;
         let writer = self.writer.get_mut().unwrap();
@@ -249,7 +252,8 @@ impl<P: Procedure> Store<P> {
             .iter()
             .try_for_each(|(key, record)| store(db, *key, record.as_ref()))?;
         let pages = count_pages(db)?;
-        // `free_space` stops ordinary writes earlier, but not deletions, or one that changes many pages.
+        // `free_space` stops ordinary writes earlier, but not deletions, or one that changes many
+        // pages.
         let size = pages.all * file.page_size;
         if file.is_tight(size) && file.sizes()?.blocks_checkpoint(size) {
             return Err(io::ErrorKind::StorageFull.into());
@@ -349,13 +353,14 @@ impl<P: Procedure> Database for Store<P> {
         })))
     }
 
-    /// Until it has applied an entry, the database is empty or a copy. So a member that has lost its disk can start from the file again,
-    /// and import the cluster's data.
+    /// Until it has applied an entry, the database is empty or a copy. So a member that has lost
+    /// its disk can start from the file again, and import the cluster's data.
     fn holds_data(&self) -> io::Result<Option<bool>> {
         has_progress(&self.file.spare()).map(Some).map_err(failure)
     }
 
-    /// During a long read, new pages stay in the WAL. If that took all free space, the file could never grow to take them.
+    /// During a long read, new pages stay in the WAL. If that took all free space, the file could
+    /// never grow to take them.
     fn free_space(&self) -> Option<u64> {
         let stored = self.file.database.metadata().ok()?.len();
         let growth = self.file.size.load(Relaxed).checked_sub(stored)?;

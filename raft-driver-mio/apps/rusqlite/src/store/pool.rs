@@ -14,7 +14,8 @@ use crate::{Procedure, admission::Published, culprits::Culprits, session::Guarde
 
 /// Each connection has two file descriptors and up to 2 MB of cache.
 pub(crate) const MAX_IDLE_READERS: usize = 16;
-/// Further ones stay for this long, because queries come in bursts, and a new connection parses the whole schema.
+/// Further ones stay for this long, because queries come in bursts, and a new connection parses the
+/// whole schema.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Sizes in [the file format](https://sqlite.org/fileformat2.html#the_write_ahead_log).
@@ -30,8 +31,8 @@ pub(super) struct Owner {
     pub(super) culprits: Culprits,
 }
 
-/// Closing any descriptor of a file releases the POSIX locks of the whole process, including those of SQLite. So every connection is
-/// closed before the files are.
+/// Closing any descriptor of a file releases the POSIX locks of the whole process, including those
+/// of SQLite. So every connection is closed before the files are.
 pub(super) struct OpenFile<P> {
     pub(super) path: PathBuf,
     /// Each connection with the time of its last use, beginning with the oldest.
@@ -94,7 +95,8 @@ impl<P> OpenFile<P> {
         Ok(size)
     }
 
-    /// False if even a whole database of this size would fit. That spares most commits asking for the lengths of the files.
+    /// False if even a whole database of this size would fit. That spares most commits asking for
+    /// the lengths of the files.
     pub(super) fn is_tight(&self, database: u64) -> bool {
         files::free_space(&self.database).is_some_and(|free| free < database + schedule::MARGIN)
     }
@@ -164,7 +166,8 @@ impl<P: Procedure> Readers<P> {
         let began = Instant::now();
         let idle = file.idle.lock().unwrap().pop();
         let session = idle.map_or_else(|| Guarded::<P>::open(&file.path, false), |idle| Ok(idle.0));
-        // The query pins the state. It also loads a new schema, which some pragmas do not notice by themselves.
+        // The query pins the state. It also loads a new schema, which some pragmas do not notice by
+        // themselves.
         let pin = "BEGIN; SELECT 1 FROM sqlite_schema LIMIT 0";
         let session = session.and_then(|session| session.db().execute_batch(pin).map(|()| session));
         let session = session
@@ -199,7 +202,8 @@ impl<P: Procedure> Pooled<P> {
         finding.map_or(Ok(()), |report| Err(damage::error(&report)))
     }
 
-    /// After a long query, this may block for a checkpoint, so it is no part of `drop`. Nobody awaits a cancelled query.
+    /// After a long query, this may block for a checkpoint, so it is no part of `drop`. Nobody
+    /// awaits a cancelled query.
     pub(crate) fn end_query(self, is_cancelled: bool) {
         if self.began.elapsed() >= schedule::MAX_WAIT {
             let file = Arc::clone(&self.file);
@@ -226,7 +230,8 @@ impl<P: Procedure> Deref for Pooled<P> {
 
 impl<P: Procedure> Drop for Pooled<P> {
     fn drop(&mut self) {
-        // SQLite fails this if a statement has met corruption, so it does not matter whether the query has passed that error on.
+        // SQLite fails this if a statement has met corruption, so it does not matter whether the
+        // query has passed that error on.
         let ended = self.db().execute_batch("COMMIT");
         // A connection with an unfinished statement would keep its old state.
         if ended.inspect_err(|error| self.note(error)).is_ok()

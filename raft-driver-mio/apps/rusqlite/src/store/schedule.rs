@@ -1,43 +1,55 @@
-//! Decides when to checkpoint the write-ahead log (WAL), how long writes may wait for that, and when to return free pages. It sees only
-//! sizes in bytes and a time, so tests can drive it.
+//! Decides when to checkpoint the write-ahead log (WAL), how long writes may wait for that, and
+//! when to return free pages. It sees only sizes in bytes and a time, so tests can drive it.
 //!
-//! SQLite starts the WAL over only at a moment when no query uses it. Overlapping queries leave no such moment, so the member has to make
-//! one, by holding writes and new queries back. It must not do that again and again for a read that outlasts the wait. A series
-//! of such reads leaves a moment between two of them, so the caller of a long read waits for the checkpoint instead of everybody else.
+//! SQLite starts the WAL over only at a moment when no query uses it. Overlapping queries leave no
+//! such moment, so the member has to make one, by holding writes and new queries back. It must not
+//! do that again and again for a read that outlasts the wait. A series of such reads leaves a
+//! moment between two of them, so the caller of a long read waits for the checkpoint instead of
+//! everybody else.
 //!
-//! With the full limit, the WAL is checkpointed once it has 4 MiB, or 32 MiB under continuous writes, and is truncated when the writes stop.
-//! Calls wait for [`BRIEF_WAIT`] from 16 MiB, and for [`MAX_WAIT`] at 64 MiB, in addition to the checkpoint's own writes and syncs. The
-//! caller of a long read waits if the WAL has half of its limit. On a small disk, all these sizes shrink with the limit.
+//! With the full limit, the WAL is checkpointed once it has 4 MiB, or 32 MiB under continuous
+//! writes, and is truncated when the writes stop. Calls wait for [`BRIEF_WAIT`] from 16 MiB, and
+//! for [`MAX_WAIT`] at 64 MiB, in addition to the checkpoint's own writes and syncs. The caller of
+//! a long read waits if the WAL has half of its limit. On a small disk, all these sizes shrink with
+//! the limit.
 //!
-//! Free pages are returned after their commit, in steps of up to 4 MiB and at most four times a second. Up to 4 MiB of them stay in the
-//! file for later rows. SQLite searches all free pages for each one that it returns. So once they exceed 16 MiB, writes wait after each
-//! further deletion until as much has been returned as it has freed. That works for parts of up to 50 MiB. During a long read, the pages
-//! that a deletion moves stay in the WAL. If that reaches a quarter of the free space, the remaining parts return their space slowly too.
+//! Free pages are returned after their commit, in steps of up to 4 MiB and at most four times a
+//! second. Up to 4 MiB of them stay in the file for later rows. SQLite searches all free pages for
+//! each one that it returns. So once they exceed 16 MiB, writes wait after each further deletion
+//! until as much has been returned as it has freed. That works for parts of up to 50 MiB. During a
+//! long read, the pages that a deletion moves stay in the WAL. If that reaches a quarter of the
+//! free space, the remaining parts return their space slowly too.
 //!
-//! While one thread repeats a long query, other calls wait for up to 2 s only once, and not again until ten seconds have passed without a
-//! long query.
+//! While one thread repeats a long query, other calls wait for up to 2 s only once, and not again
+//! until ten seconds have passed without a long query.
 
 use std::{ops::Range, time::Duration};
 
-/// The size of the WAL at which writes wait for the running queries. It is at most a quarter of the space that the WAL could take.
+/// The size of the WAL at which writes wait for the running queries. It is at most a quarter of the
+/// space that the WAL could take.
 const MAX_LIMIT: u64 = 64 << 20;
 const MIN_LIMIT: u64 = 1 << 20;
-/// For the pages of a batch that are still in SQLite's cache of 2 MB, and for the entries that the log stores while the batch waits.
+/// For the pages of a batch that are still in SQLite's cache of 2 MB, and for the entries that the
+/// log stores while the batch waits.
 pub(crate) const MARGIN: u64 = 4 << 20;
-/// Twice the time of the longest query for which the limit holds, and less than the time after which a leader counts as slow. A read
-/// that takes this long is a long read.
+/// Twice the time of the longest query for which the limit holds, and less than the time after
+/// which a leader counts as slow. A read that takes this long is a long read.
 pub(crate) const MAX_WAIT: Duration = Duration::from_secs(2);
-/// Most queries are short, so this is tried at a quarter of the limit, and again whenever the WAL has doubled.
+/// Most queries are short, so this is tried at a quarter of the limit, and again whenever the WAL
+/// has doubled.
 const BRIEF_WAIT: Duration = Duration::from_millis(100);
-/// After a full wait has failed, and after each further long read. Otherwise a series of long reads would stall the writes again and again.
+/// After a full wait has failed, and after each further long read. Otherwise a series of long reads
+/// would stall the writes again and again.
 const PAUSE: Duration = Duration::from_secs(10);
-/// SQLite searches the list of free pages for each page that it returns. So while that list has such a size, a deletion waits until as much
-/// has been returned as it has freed. With a longer list, which only one large statement can leave, that would take too long.
+/// SQLite searches the list of free pages for each page that it returns. So while that list has
+/// such a size, a deletion waits until as much has been returned as it has freed. With a longer
+/// list, which only one large statement can leave, that would take too long.
 const SHORT_LIST: Range<u64> = 16 << 20..128 << 20;
 /// For how long the WAL may exceed its limit without a warning.
 const WARNING_DELAY: Duration = Duration::from_secs(10);
 
-/// How much must be returned before later writes, after a commit has changed the size of the free pages. A single deletion owes nothing.
+/// How much must be returned before later writes, after a commit has changed the size of the free
+/// pages. A single deletion owes nothing.
 pub(crate) fn debt(before: u64, after: u64) -> u64 {
     if SHORT_LIST.contains(&before) && SHORT_LIST.contains(&after) {
         after.saturating_sub(before)
@@ -93,8 +105,8 @@ impl Sizes {
         self.database.saturating_sub(self.file)
     }
 
-    /// A checkpoint that does not fit would take the space of the member's log, and free nothing. It can have the end of the WAL's file,
-    /// which a batch that was rolled back may have filled.
+    /// A checkpoint that does not fit would take the space of the member's log, and free nothing.
+    /// It can have the end of the WAL's file, which a batch that was rolled back may have filled.
     pub(crate) fn checkpoint_fits(&self) -> bool {
         self.growth()
             <= self
@@ -102,8 +114,9 @@ impl Sizes {
                 .saturating_add(self.wal_file.saturating_sub(self.wal))
     }
 
-    /// Whether a batch must wait for a checkpoint, because that would never fit after its commit. Most of the batch is in the WAL's file,
-    /// and it gives the database this size. If no checkpoint could free space first, the batch commits, so that queries continue.
+    /// Whether a batch must wait for a checkpoint, because that would never fit after its commit.
+    /// Most of the batch is in the WAL's file, and it gives the database this size. If no
+    /// checkpoint could free space first, the batch commits, so that queries continue.
     pub(crate) fn blocks_checkpoint(&self, database: u64) -> bool {
         let growth = Sizes { database, ..*self }.growth();
         growth > self.free.saturating_sub(MARGIN) && self.wal >= MIN_LIMIT && self.checkpoint_fits()
@@ -132,8 +145,9 @@ impl Sizes {
         self.wal >= self.limit() / 2 && self.checkpoint_fits()
     }
 
-    /// A rebuild stores a table twice more: in the WAL, and then in the file. Only a scan could tell the size of the largest table, so
-    /// this takes that of all data. It warns early, and an earlier warning ends only with a margin.
+    /// A rebuild stores a table twice more: in the WAL, and then in the file. Only a scan could
+    /// tell the size of the largest table, so this takes that of all data. It warns early, and an
+    /// earlier warning ends only with a margin.
     pub(crate) fn rebuild_fits(&self, has_warned: bool) -> bool {
         let data = self.database.saturating_sub(self.unused);
         let capacity = self.free.saturating_add(self.wal_file + self.file);
@@ -178,7 +192,8 @@ impl Schedule {
             if read.began < self.paused_until {
                 self.paused_until = now + PAUSE;
             }
-            // If another long read has ended during this one, its caller has probably begun the next.
+            // If another long read has ended during this one, its caller has probably begun the
+            // next.
             let overlaps = Some(read.began) < self.long_read_ended.replace(now);
             self.is_in_gap = read.waits && !overlaps;
         }
@@ -204,7 +219,8 @@ impl Schedule {
         !self.has_long_read() && now >= self.paused_until && sizes.checkpoint_fits()
     }
 
-    /// For how long to try to start the WAL over. Without commits, the readers leave it by themselves.
+    /// For how long to try to start the WAL over. Without commits, the readers leave it by
+    /// themselves.
     pub(crate) fn wait(&self, now: Duration, sizes: &Sizes) -> Option<Duration> {
         let may_wait = sizes.load != Load::Idle && !self.has_long_read();
         let is_paused = now < self.paused_until && !self.is_in_gap;
@@ -256,8 +272,9 @@ impl Schedule {
         })
     }
 
-    /// The [`debt`] at which writes wait for a round. The pages that this moves add to the WAL, so beside a long read it needs a disk that
-    /// is known to have ample space. Without that, the list could become long during a single comparison.
+    /// The [`debt`] at which writes wait for a round. The pages that this moves add to the WAL, so
+    /// beside a long read it needs a disk that is known to have ample space. Without that, the list
+    /// could become long during a single comparison.
     pub(crate) fn max_debt(&self, sizes: &Sizes) -> Option<u64> {
         let is_ample = sizes.wal < sizes.free / 4 && sizes.free < u64::MAX && !sizes.has_overflowed;
         (is_ample || self.can_start_over(sizes)).then(|| sizes.step())
@@ -267,8 +284,8 @@ impl Schedule {
         sizes.wal < sizes.limit() && !self.has_long_read()
     }
 
-    /// How much to take off the end of the database. That passes through the WAL, so it waits while the WAL cannot start over. But a
-    /// smaller database may be just what lets the checkpoint fit.
+    /// How much to take off the end of the database. That passes through the WAL, so it waits while
+    /// the WAL cannot start over. But a smaller database may be just what lets the checkpoint fit.
     pub(crate) fn vacuum(&self, sizes: &Sizes) -> Option<u64> {
         let helps = if sizes.checkpoint_fits() {
             self.can_start_over(sizes)

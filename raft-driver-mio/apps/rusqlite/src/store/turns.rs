@@ -1,4 +1,5 @@
-//! Lets the writer and the [upkeep](super::upkeep) take turns. With SQLite's lock alone, a busy writer would never let the upkeep in.
+//! Lets the writer and the [upkeep](super::upkeep) take turns. With SQLite's lock alone, a busy
+//! writer would never let the upkeep in.
 
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -23,10 +24,12 @@ struct State {
     limit: Option<u64>,
     committed_at: Option<Instant>,
     has_overflowed: bool,
-    /// The [debt](super::schedule::debt) since the latest round, and the one at which the writer waits for the next.
+    /// The [debt](super::schedule::debt) since the latest round, and the one at which the writer
+    /// waits for the next.
     debt: u64,
     max_debt: Option<u64>,
-    /// The long reads that the next round learns of, and whether the current round has learned of any.
+    /// The long reads that the next round learns of, and whether the current round has learned of
+    /// any.
     long_reads: Vec<LongRead<Instant>>,
     follows_long_read: bool,
     failure: Option<String>,
@@ -91,7 +94,8 @@ impl Turns {
         self.state().has_overflowed |= error.kind() == io::ErrorKind::StorageFull;
     }
 
-    /// After a failed sync, the file may lack pages that count as moved. So the member must stop, and not retry as for a full disk.
+    /// After a failed sync, the file may lack pages that count as moved. So the member must stop,
+    /// and not retry as for a full disk.
     pub(super) fn fail(&self, error: &io::Error) {
         self.state().failure = Some(format!("a checkpoint has failed: {error}"));
     }
@@ -107,7 +111,8 @@ impl Turns {
         self.change(|state| state.request = state.request.max(Request::Early));
     }
 
-    /// The wait for the next round is at most as long as the read was, because that round may itself wait for a long write.
+    /// The wait for the next round is at most as long as the read was, because that round may
+    /// itself wait for a long write.
     pub(super) fn end_long_read(&self, read: LongRead<Instant>) {
         let timeout = read.waits.then(|| read.began.elapsed());
         self.state().long_reads.push(read);
@@ -144,7 +149,8 @@ impl Turns {
         })
     }
 
-    /// Waits for the end of the open batch, and holds the next one back for the rest of the round. False if the store is closed.
+    /// Waits for the end of the open batch, and holds the next one back for the rest of the round.
+    /// False if the store is closed.
     pub(super) fn pause_writer(&self) -> bool {
         let mut state = self.state();
         state.is_writer_paused = true;
@@ -152,7 +158,8 @@ impl Turns {
         !self.changed.wait_while(state, waits).unwrap().is_closed
     }
 
-    /// The next round begins at half of the limit, so that most of the WAL is moved while the writes continue.
+    /// The next round begins at half of the limit, so that most of the WAL is moved while the
+    /// writes continue.
     pub(super) fn end_round(&self, wal: u64, limit: Option<u64>, max_debt: Option<u64>) {
         self.change(|state| {
             state.is_writer_paused = false;

@@ -1,5 +1,5 @@
-//! The thread that checkpoints the write-ahead log (WAL) and returns free pages, as the [schedule](super::schedule) says. It needs no
-//! commit for that, because a full disk allows none.
+//! The thread that checkpoints the write-ahead log (WAL) and returns free pages, as the
+//! [schedule](super::schedule) says. It needs no commit for that, because a full disk allows none.
 
 use std::io::{self, ErrorKind::StorageFull};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
@@ -21,12 +21,14 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const HEAVY_GAP: Duration = Duration::from_millis(100);
 /// While free pages are being returned.
 const VACUUM_INTERVAL: Duration = Duration::from_millis(250);
-/// SQLite searches the whole list of free pages for each page, so a step also has a limit on its time. A debt has none,
-/// because the list is short then.
+/// SQLite searches the whole list of free pages for each page, so a step also has a limit on its
+/// time. A debt has none, because the list is short then.
 const MAX_VACUUM_TIME: Duration = Duration::from_millis(50);
-/// Each pass moves what was committed during the previous one, so less is left for the time in which the writer waits.
+/// Each pass moves what was committed during the previous one, so less is left for the time in
+/// which the writer waits.
 const PASSES: usize = 3;
-/// How often a checkpoint tries again while readers hold the log. SQLite does not say when they have left.
+/// How often a checkpoint tries again while readers hold the log. SQLite does not say when they
+/// have left.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Dropping this ends the thread.
@@ -182,7 +184,8 @@ impl<P: Procedure> Worker<P> {
             let pass = checkpoint(&self.file.spare(), "PASSIVE")?;
             self.schedule
                 .checkpointed(self.began.elapsed(), pass.moved, pass.frames);
-            // SQLite syncs the file only in the pass that moves the last page, for which the writer waits.
+            // SQLite syncs the file only in the pass that moves the last page, for which the writer
+            // waits.
             if number < PASSES {
                 self.file
                     .database
@@ -224,8 +227,9 @@ impl<P: Procedure> Worker<P> {
         Ok(is_done)
     }
 
-    /// Returns whether a checkpoint fits now, because a large batch may have committed since the round began. If necessary, this cuts the
-    /// pages of a failed batch off the WAL, which SQLite would do only after a checkpoint.
+    /// Returns whether a checkpoint fits now, because a large batch may have committed since the
+    /// round began. If necessary, this cuts the pages of a failed batch off the WAL, which SQLite
+    /// would do only after a checkpoint.
     fn make_space(&self) -> io::Result<bool> {
         let fits = || self.file.sizes().map(|sizes| sizes.growth() <= sizes.free);
         if !fits()? && self.file.turns.pause_writer() {
@@ -237,7 +241,8 @@ impl<P: Procedure> Worker<P> {
         fits()
     }
 
-    /// This moves no root page and changes no row, so it may happen at different times on different members.
+    /// This moves no root page and changes no row, so it may happen at different times on different
+    /// members.
     fn vacuum(&self, bytes: u64, debt: u64) -> io::Result<()> {
         let pages = (bytes / self.file.page_size).max(1);
         self.file.without_waiting(|db| {

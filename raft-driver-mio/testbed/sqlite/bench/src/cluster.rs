@@ -1,4 +1,5 @@
-//! A process for each of three members. Each reads one order from its standard input, and responds with one line.
+//! A process for each of three members. Each reads one order from its standard input, and responds
+//! with one line.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};

@@ -1,7 +1,10 @@
-//! The measurements of raft-driver-mio/docs/reference/performance.md. Build with `cargo build --release`, and run:
+//! The measurements of raft-driver-mio/docs/reference/performance.md. Build with
+//! `cargo build --release`, and run:
 //!
-//! - `raft-sqlite-bench inserts [ROUNDS]` compares the rates of all systems. It needs the program of `hiqlite/` in the same directory.
-//! - `raft-sqlite-bench service [SECONDS]` measures a mixed load, and the size of the write-ahead log.
+//! - `raft-sqlite-bench inserts [ROUNDS]` compares the rates of all systems. It needs the program
+//!   of `hiqlite/` in the same directory.
+//! - `raft-sqlite-bench service [SECONDS]` measures a mixed load, and the size of the write-ahead
+//!   log.
 //! - `raft-sqlite-bench costs MB...` measures disk usage, restarts and healing at each size.
 //! - `raft-sqlite-bench memory MB` measures the peak memory at one size.
 

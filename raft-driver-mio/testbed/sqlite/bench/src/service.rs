@@ -1,5 +1,5 @@
-//! The mixed load of a service, on all three members. Reports overlap without a gap, which keeps SQLite from restarting its write-ahead
-//! log by itself.
+//! The mixed load of a service, on all three members. Reports overlap without a gap, which keeps
+//! SQLite from restarting its write-ahead log by itself.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
-//! mio with real sockets and wakers, but a `Poll` that sleeps in the scheduler. All threads share one of the operating system's, which must
-//! never block.
+//! mio with real sockets and wakers, but a `Poll` that sleeps in the scheduler. All threads share
+//! one of the operating system's, which must never block.
 
 use std::io;
 use std::os::fd::AsFd;

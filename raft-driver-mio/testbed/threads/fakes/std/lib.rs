@@ -1,5 +1,5 @@
-//! The standard library with shuttle's threads, thread-locals, locks, channels and atomics. The scheduler may switch threads at each of
-//! their operations.
+//! The standard library with shuttle's threads, thread-locals, locks, channels and atomics. The
+//! scheduler may switch threads at each of their operations.
 
 pub use shuttle::{thread, thread_local};
 pub use std::*;

@@ -1,16 +1,19 @@
 //! Draws faults that are [aimed](crate::cluster::swarm::aim) at windows.
 //!
-//! During an ordinary fault phase, the cluster often has no majority, so few windows open. An *episode* therefore begins with a healthy
-//! cluster, gives it one thing to do, and aims up to three faults in a row at that.
+//! During an ordinary fault phase, the cluster often has no majority, so few windows open. An
+//! *episode* therefore begins with a healthy cluster, gives it one thing to do, and aims up to
+//! three faults in a row at that.
 //!
-//! The seeds 1, 4, 7 and so on do this. They wait until a member enters a window, and inject a crash, a partition, a stalled job or a
-//! leader change within the next eight turns.
+//! The seeds 1, 4, 7 and so on do this. They wait until a member enters a window, and inject a
+//! crash, a partition, a stalled job or a leader change within the next eight turns.
 //!
-//! - In a fault phase, the window is a marker that a process reaches for the first time. If N processes of the run have reached that
-//!   marker, it triggers a fault with a chance of 1 in N, which prefers the rare ones.
-//! - Each recovery phase is followed by episodes. The task of one is an election after an idle time, commands beside a full disk, an
-//!   upgrade that is rolled back, or an operator's request. The cluster must recover after each. The episodes were designed with known bugs
-//!   in mind, so other bugs may take longer to find.
+//! - In a fault phase, the window is a marker that a process reaches for the first time. If N
+//!   processes of the run have reached that marker, it triggers a fault with a chance of 1 in N,
+//!   which prefers the rare ones.
+//! - Each recovery phase is followed by episodes. The task of one is an election after an idle
+//!   time, commands beside a full disk, an upgrade that is rolled back, or an operator's request.
+//!   The cluster must recover after each. The episodes were designed with known bugs in mind, so
+//!   other bugs may take longer to find.
 
 use core::time::Duration;
 
@@ -25,9 +28,11 @@ use crate::cluster::swarm::step::{Check, Fault, Load, Loss, Step, Target, Transf
 use crate::cluster::versions::{Binary, NEW_VERSION};
 use crate::cluster::{Crash, Failure};
 
-/// How long an episode waits for a window, and at most after its last fault, in election timeouts. That allows for a few elections.
+/// How long an episode waits for a window, and at most after its last fault, in election timeouts.
+/// That allows for a few elections.
 const WINDOW_TIMEOUTS: u32 = 12;
-/// After this many election timeouts without a command, the members know much that is not in the log.
+/// After this many election timeouts without a command, the members know much that is not in the
+/// log.
 const IDLE_TIMEOUTS: u32 = 20;
 
 const ELECTION: &[Window] = &[VoteCast, VoteCast, BeforeFirstCommit, BeforeFirstEntry];
@@ -57,7 +62,8 @@ impl Harm {
         Harm::Transfer,
     ];
 
-    /// The harm that leaves the unfinished work of a window to the next leader. It gets half of the draws.
+    /// The harm that leaves the unfinished work of a window to the next leader. It gets half of the
+    /// draws.
     fn worst_in(window: Window) -> Option<Harm> {
         match window {
             VoteCast => Some(Harm::Mute),
@@ -104,7 +110,8 @@ impl Draw<'_, '_> {
         let mut window = self.dice.pick(windows);
         for _ in 0..self.dice.pick(&[1, 2, 2, 2, 3]) {
             self.aim_at(window, time)?;
-            // Otherwise the next fault would often hit the same window again, as another follower sees it.
+            // Otherwise the next fault would often hit the same window again, as another follower
+            // sees it.
             self.run
                 .perform(Step::Wait(self.dice.up_to(self.run.plan.timeout() / 4)))?;
             window = match window {
@@ -114,7 +121,8 @@ impl Draw<'_, '_> {
             };
         }
         self.run.perform(Step::Wait(self.dice.up_to(time)))?;
-        // The nodes that have crashed stay down for a while, so the others must continue with what they have.
+        // The nodes that have crashed stay down for a while, so the others must continue with what
+        // they have.
         self.hit(node, Fault::Reconnect)?;
         self.run.perform(Step::Wait(self.dice.up_to(time)))
     }
@@ -155,7 +163,8 @@ impl Draw<'_, '_> {
         Ok(&[Uncommitted, Unapplied, Unapplied, RareMarker])
     }
 
-    /// Upgrades this node last, and rolls it back before the leader, whose state machine is stuck, has activated the version.
+    /// Upgrades this node last, and rolls it back before the leader, whose state machine is stuck,
+    /// has activated the version.
     fn upgrade_and_roll_back(&mut self, node: NodeId) -> Opened {
         self.run.perform(Step::Install(node, Binary::Limited))?;
         self.settle()?;

@@ -13,7 +13,8 @@ impl Draw<'_, '_> {
         members.try_for_each(|node| self.run.perform(Step::CopyDirectory(node)))
     }
 
-    /// Any directory may be drawn. But most are harmless, so it is often one that has just been recovered, or that can lead alone.
+    /// Any directory may be drawn. But most are harmless, so it is often one that has just been
+    /// recovered, or that can lead alone.
     pub(super) fn wrong_directory(&mut self) -> Result<(), Failure> {
         let before = self.run.cluster.kept().len();
         let machines = self.run.machines();
@@ -32,7 +33,8 @@ impl Draw<'_, '_> {
         }
     }
 
-    /// The copy of the survivor is an old one, and may also be of a disk that has been replaced since.
+    /// The copy of the survivor is an old one, and may also be of a disk that has been replaced
+    /// since.
     pub(super) fn attach_after_recovery(&mut self) -> Result<(), Failure> {
         if !self.run.plan.heals() || self.dice.one_in(3) {
             return Ok(());
@@ -51,7 +53,8 @@ impl Draw<'_, '_> {
         self.attach_one_of(None, |number, _| numbers.contains(&number))
     }
 
-    /// Attaches a directory to `host`, or else to the host of its own node id. Any other host refuses it at the start.
+    /// Attaches a directory to `host`, or else to the host of its own node id. Any other host
+    /// refuses it at the start.
     fn attach_one_of(
         &mut self,
         host: Option<NodeId>,

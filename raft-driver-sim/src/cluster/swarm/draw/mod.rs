@@ -1,7 +1,7 @@
 //! Draws the steps of a run.
 //!
-//! Each step runs before the next is drawn, so a choice can depend on the current members. Running a step never uses these dice, which
-//! is why the recorded steps replay exactly.
+//! Each step runs before the next is drawn, so a choice can depend on the current members. Running
+//! a step never uses these dice, which is why the recorded steps replay exactly.
 
 mod aimed;
 mod directories;
@@ -47,7 +47,8 @@ pub(super) enum Style {
 pub(super) struct Draw<'r, 'a> {
     run: &'r mut Run<'a>,
     dice: Dice,
-    /// A bit for each kind of fault that this run uses. Leaving out about half of them lets the others go deeper.
+    /// A bit for each kind of fault that this run uses. Leaving out about half of them lets the
+    /// others go deeper.
     kinds: u64,
     style: Style,
 }
@@ -79,7 +80,8 @@ impl<'r, 'a> Draw<'r, 'a> {
             if self.dice.one_in(2) {
                 self.try_verdict()?;
             }
-            // Without self-healing or spare machines, the cluster would spend the rest of the run with one member.
+            // Without self-healing or spare machines, the cluster would spend the rest of the run
+            // with one member.
             if (heals || has_spares) && self.dice.one_in(12) {
                 self.recover()?;
                 self.copy_directories()?;
@@ -130,7 +132,8 @@ impl<'r, 'a> Draw<'r, 'a> {
         machines.map(|id| self.dice.below(2) << id.0).sum()
     }
 
-    /// Rolls a short list out, and often takes the disks of several nodes at once, so that their healings overlap.
+    /// Rolls a short list out, and often takes the disks of several nodes at once, so that their
+    /// healings overlap.
     fn shorten_lists(&mut self) -> Result<(), Failure> {
         self.run.perform(Step::EndFaults)?;
         self.run.perform(Step::Expect(Check::Responses))?;
@@ -144,7 +147,8 @@ impl<'r, 'a> Draw<'r, 'a> {
         Ok(())
     }
 
-    /// A stray matters when it is on one side of a partition and its original on the other, for longer than an election takes.
+    /// A stray matters when it is on one side of a partition and its original on the other, for
+    /// longer than an election takes.
     fn change_host(&mut self, node: NodeId) -> Result<(), Failure> {
         let some = self.some_machines();
         let timeout = self.run.plan.timeout();
@@ -168,7 +172,8 @@ impl<'r, 'a> Draw<'r, 'a> {
         Ok(())
     }
 
-    /// Among other faults, an extra node rarely gets the time to join and to leave before it returns.
+    /// Among other faults, an extra node rarely gets the time to join and to leave before it
+    /// returns.
     fn move_extra_node(&mut self) -> Result<(), Failure> {
         let node = NodeId(self.run.plan.initial_members as u64);
         let pause = Step::Wait(self.run.plan.timeout() * 40);
@@ -322,7 +327,8 @@ impl<'r, 'a> Draw<'r, 'a> {
     /// Something that the application or the operator does, and that the next fault then hits.
     fn request(&mut self, node: NodeId) -> Result<(), Failure> {
         let fault = match self.dice.below(40) {
-            // The difference is found at once, so that the following faults hit a cluster that knows it.
+            // The difference is found at once, so that the following faults hit a cluster that
+            // knows it.
             0 => {
                 self.run
                     .perform(Step::Fault(Target::Node(node), Fault::Diverge))?;
@@ -337,8 +343,8 @@ impl<'r, 'a> Draw<'r, 'a> {
         self.run.perform(Step::Fault(Target::Node(node), fault))
     }
 
-    /// Stalls a member's snapshot write while it falls behind and installs the leader's snapshot. Independent faults almost never produce
-    /// this sequence.
+    /// Stalls a member's snapshot write while it falls behind and installs the leader's snapshot.
+    /// Independent faults almost never produce this sequence.
     fn overtake_snapshot(&mut self) -> Result<(), Failure> {
         let node = self.dice.pick(&self.run.operator.voters);
         let plan = &self.run.plan;
@@ -383,8 +389,8 @@ impl<'r, 'a> Draw<'r, 'a> {
         self.dice.pick(&[&errors[..], &[None; 2]].concat())
     }
 
-    /// Restores a copy if it can, or else takes one of this node. So some copies are only a moment old, and others many phases. Sometimes
-    /// the node first moves to a current copy.
+    /// Restores a copy if it can, or else takes one of this node. So some copies are only a moment
+    /// old, and others many phases. Sometimes the node first moves to a current copy.
     fn old_copy(&mut self, node: NodeId) -> Result<(), Failure> {
         if self.dice.one_in(3) {
             let delay = self.dice.up_to(4 * self.run.plan.timeout());
@@ -432,7 +438,8 @@ impl<'r, 'a> Draw<'r, 'a> {
             ),
         };
         run.perform(Step::Loss(dice.pick(&candidates), loss))?;
-        // Time the next fault to hit a bootstrap within its few round trips, or self-healing close to one of its steps.
+        // Time the next fault to hit a bootstrap within its few round trips, or self-healing close
+        // to one of its steps.
         let (least, more) = dice.pick(&[(0, 1), (0, 20), (200, 60), (200, 400)]);
         let unit = run.plan.timeout() / 20;
         run.perform(Step::Wait(unit * least + dice.up_to(unit * more)))

@@ -1,4 +1,5 @@
-//! Draws a recovery phase: the lasting faults of a minority, and the liveness checks that the others must pass.
+//! Draws a recovery phase: the lasting faults of a minority, and the liveness checks that the
+//! others must pass.
 
 use core::time::Duration;
 
@@ -41,7 +42,8 @@ impl Draw<'_, '_> {
             self.run.perform(Step::Expect(Check::Change(node)))?;
         }
         if !self.run.minority.faulty.is_empty() && self.dice.one_in(2) {
-            // Choose another minority, so that the members that missed all of this are needed immediately.
+            // Choose another minority, so that the members that missed all of this are needed
+            // immediately.
             self.choose_minority(0)?;
         }
         for node in self.run.operator.removed.clone() {
@@ -122,7 +124,8 @@ impl Draw<'_, '_> {
         self.run.perform(Step::Expect(check))
     }
 
-    /// Ends all faults. After `pause` election timeouts, injects lasting faults into a new minority.
+    /// Ends all faults. After `pause` election timeouts, injects lasting faults into a new
+    /// minority.
     fn choose_minority(&mut self, pause: u32) -> Result<(), Failure> {
         let dice = &mut self.dice;
         let run = &mut *self.run;

@@ -1,4 +1,5 @@
-//! Draws the trials of the verdict. Amid many faults it rarely promises anything, so some trials follow only a few.
+//! Draws the trials of the verdict. Amid many faults it rarely promises anything, so some trials
+//! follow only a few.
 
 use raft_replica::member::Lane;
 
@@ -13,7 +14,8 @@ impl Draw<'_, '_> {
         self.run.perform(Step::Verdict(Trial::AsItIs(load)))
     }
 
-    /// Tests it after a few faults, most of which leave a voter running. The leader may change before the verdict is given.
+    /// Tests it after a few faults, most of which leave a voter running. The leader may change
+    /// before the verdict is given.
     pub(super) fn try_verdict_after_few_faults(&mut self) -> Result<(), Failure> {
         let voters = self.run.operator.voters.clone();
         if voters.len() < 3 {
@@ -74,8 +76,9 @@ impl Draw<'_, '_> {
         Step::Fault(Target::Node(node), fault)
     }
 
-    /// A hung follower may hide other faults, from itself or from the count of the voters that each one hears. Independent faults almost
-    /// never produce these sequences. Returns how many faults should follow.
+    /// A hung follower may hide other faults, from itself or from the count of the voters that each
+    /// one hears. Independent faults almost never produce these sequences. Returns how many faults
+    /// should follow.
     fn hang_follower(&mut self) -> Result<u64, Failure> {
         let mut followers = self.run.operator.voters.clone();
         let timeout = self.run.plan.timeout();

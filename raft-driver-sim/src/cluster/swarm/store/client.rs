@@ -46,8 +46,9 @@ impl Client {
         }
     }
 
-    /// Returns whether a reply has reported an unknown outcome. In an orderly stop, a request without a reply must not have run. It
-    /// is recorded as refused, so that the history is not linearizable otherwise.
+    /// Returns whether a reply has reported an unknown outcome. In an orderly stop, a request
+    /// without a reply must not have run. It is recorded as refused, so that the history is not
+    /// linearizable otherwise.
     pub(super) fn observe(
         &mut self,
         history: &mut History,

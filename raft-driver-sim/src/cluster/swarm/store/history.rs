@@ -1,4 +1,5 @@
-//! Records the clients' commands and replies, and checks that they are linearizable and that keys expire on time.
+//! Records the clients' commands and replies, and checks that they are linearizable and that keys
+//! expire on time.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -13,7 +14,8 @@ const EXPIRY_DELAY_PER_LEADER: Duration = Duration::from_millis(500);
 /// The time allowed for committing the entry that removes a key.
 const COMMIT_TIME: Duration = Duration::from_millis(100);
 
-/// A point in time, with how long the cluster has had a leader so far, and how many leaders it has had.
+/// A point in time, with how long the cluster has had a leader so far, and how many leaders it has
+/// had.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Age {
     pub(super) now: Time,

@@ -1,4 +1,5 @@
-//! Members with different amounts of memory. No member may have to hold more than it has announced, whichever member accepts the writes.
+//! Members with different amounts of memory. No member may have to hold more than it has announced,
+//! whichever member accepts the writes.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -72,7 +73,8 @@ impl Capacities {
     }
 }
 
-/// Members that run short of memory. Their reports make all members refuse some writes of a pipeline, which must then have no effect.
+/// Members that run short of memory. Their reports make all members refuse some writes of a
+/// pipeline, which must then have no effect.
 pub(super) struct Shortages(Dice);
 
 impl Shortages {

@@ -1,8 +1,9 @@
 //! Random clusters that serve the key/value store.
 //!
-//! `raft-sim swarm --members --kv` runs them, without shrinking or markers. Half of the runs have small limits, and a client that is
-//! disconnected for its use of memory. In a third, each member has a program, and an operator keeps restoring backups, during which no
-//! program may run. That operator also pauses all nodes at times.
+//! `raft-sim swarm --members --kv` runs them, without shrinking or markers. Half of the runs have
+//! small limits, and a client that is disconnected for its use of memory. In a third, each member
+//! has a program, and an operator keeps restoring backups, during which no program may run. That
+//! operator also pauses all nodes at times.
 
 mod client;
 mod history;
@@ -34,11 +35,13 @@ use memory::{Capacities, Shortages};
 use restores::Restores;
 use servers::Servers;
 
-/// The duration of the fault phase. After it, all clients must have their replies within `RECOVERY_PHASE`.
+/// The duration of the fault phase. After it, all clients must have their replies within
+/// `RECOVERY_PHASE`.
 const FAULT_PHASE: Duration = Duration::from_secs(30);
 const RECOVERY_PHASE: Duration = Duration::from_secs(10);
 
-/// A small limit on the memory of all clients, which only a [greedy](Run::send_greedily) one exceeds.
+/// A small limit on the memory of all clients, which only a [greedy](Run::send_greedily) one
+/// exceeds.
 const CLIENT_MEMORY: usize = 200_000;
 
 /// Templates for further commands. `#` stands for a random digit.
@@ -71,10 +74,12 @@ enum Fault {
     Isolation,
 }
 
-/// A run of a random cluster that replicates the [store](raft_kv), with Redis clients on some of its members.
+/// A run of a random cluster that replicates the [store](raft_kv), with Redis clients on some of
+/// its members.
 ///
-/// Their replies must be [linearizable](Promise::Linearizable), and keys must [expire](Promise::Expires) in time. Members with a
-/// memory limit must [stay within it](Promise::BoundedMemory). No program of `raft exec` may run during a restore.
+/// Their replies must be [linearizable](Promise::Linearizable), and keys must
+/// [expire](Promise::Expires) in time. Members with a memory limit must [stay within
+/// it](Promise::BoundedMemory). No program of `raft exec` may run during a restore.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreSwarm {
     seed: u64,
@@ -105,7 +110,8 @@ impl StoreSwarm {
         (totals, result)
     }
 
-    /// Runs and records everything, for a [timeline](crate::timeline). The notes of the header name the faults.
+    /// Runs and records everything, for a [timeline](crate::timeline). The notes of the header name
+    /// the faults.
     pub fn record(&self) -> Recording {
         let mut recorder = Recorder::default();
         let mut run = Run::new(self.seed, Some(&mut recorder));
@@ -346,7 +352,8 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// A further client is disconnected for its use of memory, while its command is in one batch with those of the others.
+    /// A further client is disconnected for its use of memory, while its command is in one batch
+    /// with those of the others.
     fn send_greedily(&mut self) -> Result<(), Failure> {
         let node = self.clients[self.dice.below(self.clients.len() as u64) as usize].node;
         let Some(socket) = self.servers.connect(&self.cluster, node) else {
@@ -364,7 +371,8 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Lets all clients send, and returns while their requests are on the way. Otherwise a member rarely stops with a command in flight.
+    /// Lets all clients send, and returns while their requests are on the way. Otherwise a member
+    /// rarely stops with a command in flight.
     fn begin_requests(&mut self) -> Result<(), Failure> {
         (0..self.clients.len()).for_each(|client| self.send_if_idle(client));
         self.pass(Duration::from_micros(50))
@@ -399,7 +407,8 @@ impl<'a> Run<'a> {
                 .map(|line| Request::Other(line.to_owned()))
                 .collect();
         }
-        // Move on to new keys over time, because each command without a reply slows down the linearizability check of its key.
+        // Move on to new keys over time, because each command without a reply slows down the
+        // linearizability check of its key.
         let first = self.age.now.since(Time::default()).as_secs() / 2;
         let pipeline = (0..dice.pick(&[1, 1, 2])).map(|_| {
             let swap = Access::Swap(dice.below(1 << 30));
@@ -448,7 +457,8 @@ impl<'a> Run<'a> {
                 }
             }
         }
-        // A member that has not applied the end of a restore lets a key take the place of its mark, and the next restore adds a mark.
+        // A member that has not applied the end of a restore lets a key take the place of its mark,
+        // and the next restore adds a mark.
         let allowance = self.restores.as_ref().map_or(0, |_| 2 * MAX_MARK_BYTES);
         self.capacities.check(&self.cluster, allowance)
     }

@@ -1,5 +1,6 @@
-//! A program on each member, as under `raft exec`, and an operator who keeps restoring backups. No instance may run from the first key of a
-//! restore until a restore has finished, whichever faults interrupt it.
+//! A program on each member, as under `raft exec`, and an operator who keeps restoring backups. No
+//! instance may run from the first key of a restore until a restore has finished, whichever faults
+//! interrupt it.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -17,7 +18,8 @@ use crate::time::Time;
 
 /// How often a member looks at the mark.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The longest times that a program takes to stop, that a restore takes to write its keys, and between two restores.
+/// The longest times that a program takes to stop, that a restore takes to write its keys, and
+/// between two restores.
 const STOP_TIME: Duration = Duration::from_secs(1);
 const WRITE_TIME: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_secs(2);
@@ -141,7 +143,8 @@ impl Restores {
         }
     }
 
-    /// Call this when the nodes have been started after a fault. Those that have restarted are paused before they can elect a leader.
+    /// Call this when the nodes have been started after a fault. Those that have restarted are
+    /// paused before they can elect a leader.
     pub(super) fn draw_pause(&mut self, cluster: &mut Cluster<'_, Store>) {
         let is_paused = self.dice.one_in(2);
         self.set_paused(cluster, is_paused);

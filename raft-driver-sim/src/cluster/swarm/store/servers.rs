@@ -56,9 +56,11 @@ struct Server {
     /// Which start of its node this server belongs to.
     start: u32,
     due: Time,
-    /// Its last turn woke the member, so the member's next step must not wake it in return. That would loop forever.
+    /// Its last turn woke the member, so the member's next step must not wake it in return. That
+    /// would loop forever.
     has_woken: bool,
-    /// It has been told that its member has stopped. It may then wait for its clients, so time must be able to pass.
+    /// It has been told that its member has stopped. It may then wait for its clients, so time must
+    /// be able to pass.
     is_closing: bool,
 }
 
@@ -102,7 +104,8 @@ impl Servers {
         }
     }
 
-    /// Runs one step of the cluster, and then a turn of each service that is due or whose member has just run.
+    /// Runs one step of the cluster, and then a turn of each service that is due or whose member
+    /// has just run.
     pub(super) fn step(
         &mut self,
         cluster: &mut Cluster<'_, Store>,

@@ -57,7 +57,8 @@ impl<P: Default> Rollout<'_, P> {
         (0..self.nodes.len()).try_for_each(|node| self.compare_with_reference(node))
     }
 
-    /// Whether one binary loads from the other's snapshot what it has computed itself. If not, returns the difference, if it has a name.
+    /// Whether one binary loads from the other's snapshot what it has computed itself. If not,
+    /// returns the difference, if it has a name.
     fn load(&mut self, reader: Side, writer: Side) -> Result<Option<Option<Difference>>, String> {
         let export = self.references[writer as usize]
             .content

@@ -1,7 +1,9 @@
-//! Measures how long this member's disk and its followers take to store entries, and adapts the timeouts that include a sync.
+//! Measures how long this member's disk and its followers take to store entries, and adapts the
+//! timeouts that include a sync.
 //!
-//! A fixed timeout cannot tell a hung disk from a slow one. If the storage that all members share becomes slow, every leader would
-//! give up in turn, and nothing would be committed. So a sync counts as hung only in comparison:
+//! A fixed timeout cannot tell a hung disk from a slow one. If the storage that all members share
+//! becomes slow, every leader would give up in turn, and nothing would be committed. So a sync
+//! counts as hung only in comparison:
 //!
 //! | role | it falls silent when entries wait, and its disk has completed nothing for |
 //! |---|---|
@@ -9,8 +11,9 @@
 //! | leader, if they are usually slow too | also 8 times its own usual sync |
 //! | follower, or a leader without such a majority | 20 T plus 8 of its usual syncs, because its silence rarely helps |
 //!
-//! A leader whose disk freezes beside healthy followers is thus replaced after 2 T. Safety depends on none of these times.
-//! [`slow`](crate::member::leadership::slow) uses the same measurements to replace a leader that is slow but not hung.
+//! A leader whose disk freezes beside healthy followers is thus replaced after 2 T. Safety depends
+//! on none of these times. [`slow`](crate::member::leadership::slow) uses the same measurements to
+//! replace a leader that is slow but not hung.
 
 mod samples;
 mod stalls;
@@ -28,11 +31,13 @@ use crate::member::times;
 use samples::Samples;
 use stalls::Stalls;
 
-/// A leader may take this many times as long as its followers, because one job may make several syncs.
+/// A leader may take this many times as long as its followers, because one job may make several
+/// syncs.
 const FOLLOWER_FACTOR: u32 = 5;
 /// One job may make this many syncs, for example if it creates a segment.
 const SYNCS_PER_JOB: u32 = 8;
-/// A node may make this many syncs to replace its files or its log. Setting a directory aside and creating a new one takes about 40.
+/// A node may make this many syncs to replace its files or its log. Setting a directory aside and
+/// creating a new one takes about 40.
 const SYNCS_PER_REBUILD: u32 = 64;
 /// A follower takes up to this many syncs to acknowledge entries, except on rare occasions.
 const SYNCS_PER_ACKNOWLEDGEMENT: u32 = 4;
@@ -49,27 +54,33 @@ pub(crate) fn is_slower(time: Duration, other: Duration) -> bool {
 pub(crate) struct Latencies {
     own: Samples,
     followers: NodeMap<Follower>,
-    /// When the log last completed a slow job, or a part of a deletion. Such a disk is not hung, however many jobs precede a write.
+    /// When the log last completed a slow job, or a part of a deletion. Such a disk is not hung,
+    /// however many jobs precede a write.
     progress_at: Duration,
-    /// When entries were last seen waiting for this member's disk, and how long they had waited. A leader sends nothing meanwhile, so
-    /// its followers need [some time](Context::aftermath) afterwards to end their silence.
+    /// When entries were last seen waiting for this member's disk, and how long they had waited. A
+    /// leader sends nothing meanwhile, so its followers need [some time](Context::aftermath)
+    /// afterwards to end their silence.
     recent_wait: Duration,
     recent_wait_at: Duration,
-    /// When the entries of a hung sync began to wait. The verdict stands until that sync ends, because a silent leader learns nothing.
+    /// When the entries of a hung sync began to wait. The verdict stands until that sync ends,
+    /// because a silent leader learns nothing.
     hung_since: Option<Duration>,
-    /// How long a slow link delays the acknowledgement of entries. Without an allowance for it, a busy leader would give up each transfer
-    /// before its successor could acknowledge the last entries.
+    /// How long a slow link delays the acknowledgement of entries. Without an allowance for it, a
+    /// busy leader would give up each transfer before its successor could acknowledge the last
+    /// entries.
     slow_link: Duration,
 }
 
-/// The time from sending entries to a follower until it acknowledges them. One message at a time is measured.
+/// The time from sending entries to a follower until it acknowledges them. One message at a time is
+/// measured.
 #[derive(Clone, Copy, Debug, Default)]
 struct Follower {
     samples: Samples,
     stalls: Stalls,
     /// The last entry of that message, and when it was sent.
     awaited: Option<(LogIndex, Duration)>,
-    /// When it last sent a keepalive, as it does in each round while its sync is slow. Entries that were lost cause none.
+    /// When it last sent a keepalive, as it does in each round while its sync is slow. Entries that
+    /// were lost cause none.
     busy_at: Duration,
 }
 
@@ -83,7 +94,8 @@ impl Follower {
 }
 
 impl Latencies {
-    /// Call this when entries leave for a follower. Time in the leader's queues says nothing about that follower.
+    /// Call this when entries leave for a follower. Time in the leader's queues says nothing about
+    /// that follower.
     pub(crate) fn entries_sent(&mut self, to: NodeId, last: LogIndex, now: Duration) {
         let follower = self.followers.get_or_default(to);
         follower.awaited.get_or_insert((last, now));
@@ -115,7 +127,8 @@ impl Context {
             .map_or(Duration::ZERO, |since| self.since(since))
     }
 
-    /// Whether entries have waited so long that this member should not campaign: as the leader it might have to fall silent at once.
+    /// Whether entries have waited so long that this member should not campaign: as the leader it
+    /// might have to fall silent at once.
     pub(crate) fn is_sync_overdue(&self) -> bool {
         self.sync_wait() > times::MIN_SYNC_HANG_TIMEOUTS * self.election_timeout()
     }
@@ -125,14 +138,16 @@ impl Context {
         self.latencies.own.usual(self.oldest_sample())
     }
 
-    /// How long the latest syncs have taken, however long ago they were, unless only one was slow. One long job may outlast all samples.
+    /// How long the latest syncs have taken, however long ago they were, unless only one was slow.
+    /// One long job may outlast all samples.
     pub(crate) fn steady_sync(&self) -> Duration {
         let own = &self.latencies.own;
         own.usual(Duration::ZERO)
             .min(own.latest(Duration::ZERO).unwrap_or_default())
     }
 
-    /// A cautious estimate of the next sync. Unlike the usual time, it rises with the first slow sync.
+    /// A cautious estimate of the next sync. Unlike the usual time, it rises with the first slow
+    /// sync.
     pub(crate) fn expected_sync(&self) -> Duration {
         let latest = self
             .latencies
@@ -153,7 +168,8 @@ impl Context {
         (SYNCS_PER_JOB * usual).max(times::MIN_SYNC_HANG_TIMEOUTS * timeout)
     }
 
-    /// How long a node with a disk like this one may take to create its files or to install a snapshot.
+    /// How long a node with a disk like this one may take to create its files or to install a
+    /// snapshot.
     pub(crate) fn rebuild_timeout(&self) -> Duration {
         let timeout = self.election_timeout();
         SYNCS_PER_REBUILD
@@ -195,8 +211,8 @@ impl Context {
         follower.is_some_and(|follower| follower.stalls.are_recurring(self.now))
     }
 
-    /// How long a follower has taken to acknowledge its latest entries, or how long it is taking now if that is longer. `None` if it
-    /// has acknowledged none lately.
+    /// How long a follower has taken to acknowledge its latest entries, or how long it is taking
+    /// now if that is longer. `None` if it has acknowledged none lately.
     pub(crate) fn latency_of(&self, id: NodeId) -> Option<Duration> {
         let follower = self.latencies.followers.get(&id)?;
         let latest = follower.samples.latest(self.oldest_sample())?;
@@ -220,8 +236,8 @@ impl Context {
         samples.usual(self.oldest_sample())
     }
 
-    /// The time in which a majority of the voters could store entries without this leader. `None` if too few of them respond, or
-    /// have a `latency`.
+    /// The time in which a majority of the voters could store entries without this leader. `None`
+    /// if too few of them respond, or have a `latency`.
     pub(crate) fn latency_without_leader(
         &self,
         latency: impl Fn(NodeId) -> Option<Duration>,
@@ -235,8 +251,8 @@ impl Context {
         latencies.get(members.majority() - 1).copied()
     }
 
-    /// How much of this member's `sync` excuses a long job. Its slowness is no excuse beside followers that are known to be fast,
-    /// unless a slow leader is meant to stay.
+    /// How much of this member's `sync` excuses a long job. Its slowness is no excuse beside
+    /// followers that are known to be fast, unless a slow leader is meant to stay.
     fn excusable(&self, sync: Duration) -> Duration {
         let usual = |id| Some(self.latency_of(id)?.max(self.usual_latency_of(id)));
         let usual = self
@@ -261,15 +277,16 @@ impl Context {
         self.latencies.own.add(self.now, took);
     }
 
-    /// Forgets followers that have fallen silent, because their next acknowledgement would measure the silence. Called once per
-    /// election timeout.
+    /// Forgets followers that have fallen silent, because their next acknowledgement would measure
+    /// the silence. Called once per election timeout.
     pub(crate) fn forget_silent_followers(&mut self) {
         let mut followers = std::mem::take(&mut self.latencies.followers);
         followers.retain(|id, _| self.peer(*id).is_in_touch());
         self.latencies.followers = followers;
     }
 
-    /// Gives the core its timeouts. Call this from time to time, and before each step while a sync [takes long](Self::sync_wait).
+    /// Gives the core its timeouts. Call this from time to time, and before each step while a sync
+    /// [takes long](Self::sync_wait).
     pub(crate) fn adapt_timeouts(&mut self) {
         let since = self.node.syncing_since();
         if since.is_some() && since == self.latencies.hung_since {
@@ -308,8 +325,9 @@ impl Context {
         }
     }
 
-    /// For how long a wait for this member's disk can keep its followers silent after it has ended. The entries that have queued up
-    /// meanwhile may need another sync before they leave, and the followers must store them.
+    /// For how long a wait for this member's disk can keep its followers silent after it has ended.
+    /// The entries that have queued up meanwhile may need another sync before they leave, and the
+    /// followers must store them.
     fn aftermath(&self) -> Duration {
         let timeout = self.election_timeout();
         let sync = self
@@ -320,7 +338,8 @@ impl Context {
 
     /// How long the disk may complete nothing, while entries have waited for it `since` this time.
     fn stall_timeout(&self, since: Duration) -> Duration {
-        // A follower that has shown no slowness since then may be waiting for entries that this leader cannot read from its hung disk.
+        // A follower that has shown no slowness since then may be waiting for entries that this
+        // leader cannot read from its hung disk.
         let latency = |id| {
             let follower = self
                 .latencies

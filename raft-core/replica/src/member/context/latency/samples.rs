@@ -38,7 +38,8 @@ impl Samples {
         })
     }
 
-    /// The second longest wait since `start`. A single hiccup does not raise it, but a disk that is often slow does.
+    /// The second longest wait since `start`. A single hiccup does not raise it, but a disk that is
+    /// often slow does.
     pub(super) fn usual(&self, start: Duration) -> Duration {
         let mut longest = Duration::ZERO;
         let mut second = Duration::ZERO;

@@ -1,17 +1,21 @@
 //! Which quorum RTTs a lease can bridge.
 //!
-//! A lease counts from the start of a round. The next round starts a heartbeat interval later, and is confirmed after another round trip.
-//! So the lease has no gap while the quorum RTT stays below the *budget*: the lease less one heartbeat interval.
+//! A lease counts from the start of a round. The next round starts a heartbeat interval later, and
+//! is confirmed after another round trip. So the lease has no gap while the quorum RTT stays below
+//! the *budget*: the lease less one heartbeat interval.
 
 use std::time::Duration;
 
 use raft_core::Config;
 
-/// A quorum RTT is a minimum, and single round trips are longer. From this percentage of the budget on, the link gets the blame for a gap.
+/// A quorum RTT is a minimum, and single round trips are longer. From this percentage of the budget
+/// on, the link gets the blame for a gap.
 const TIGHT_PERCENT: u32 = 75;
-/// A lease is expected to work up to this percentage. It is lower, so that a link near the limit does not move leadership back and forth.
+/// A lease is expected to work up to this percentage. It is lower, so that a link near the limit
+/// does not move leadership back and forth.
 const AMPLE_PERCENT: u32 = 66;
-/// A suggested election timeout has a budget of this many quorum RTTs, and is a multiple of this many milliseconds.
+/// A suggested election timeout has a budget of this many quorum RTTs, and is a multiple of this
+/// many milliseconds.
 const SUGGESTED_QUORUM_RTTS: u32 = 2;
 const SUGGESTION_STEP_MILLIS: u128 = 100;
 
@@ -38,7 +42,8 @@ pub(crate) fn headroom(config: &Config, quorum_rtt: Duration) -> Headroom {
     }
 }
 
-/// An election timeout that suits this quorum RTT, if the heartbeat interval stays, and the lease keeps its share of the timeout.
+/// An election timeout that suits this quorum RTT, if the heartbeat interval stays, and the lease
+/// keeps its share of the timeout.
 pub(super) fn suitable_timeout(config: &Config, quorum_rtt: Duration) -> Option<Duration> {
     let quorum_rtt = quorum_rtt.min(Config::MAX_ELECTION_TIMEOUT);
     let lease = SUGGESTED_QUORUM_RTTS * quorum_rtt + config.heartbeat_interval();

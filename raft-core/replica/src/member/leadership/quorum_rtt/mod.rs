@@ -1,11 +1,13 @@
-//! Measures each voter's *quorum RTT*: the round trip in which it reaches a majority. A leader needs that long to commit an entry or to
-//! renew its lease.
+//! Measures each voter's *quorum RTT*: the round trip in which it reaches a majority. A leader
+//! needs that long to commit an entry or to renew its lease.
 //!
-//! A leader knows its own quorum RTT from its heartbeats. Followers exchange no such messages, so they must
-//! [probe](crate::member::wire::probe) each other. They do that in every period while the leader surveys them, or while there is no
-//! leader. Otherwise they probe only as often as they send handshakes, to learn whether they could elect a successor.
+//! A leader knows its own quorum RTT from its heartbeats. Followers exchange no such messages, so
+//! they must [probe](crate::member::wire::probe) each other. They do that in every period while the
+//! leader surveys them, or while there is no leader. Otherwise they probe only as often as they
+//! send handshakes, to learn whether they could elect a successor.
 //!
-//! [`slow_link`](super::slow_link) decides what follows from the quorum RTTs. Safety depends on none of them.
+//! [`slow_link`](super::slow_link) decides what follows from the quorum RTTs. Safety depends on
+//! none of them.
 
 pub(super) mod lease;
 
@@ -74,7 +76,8 @@ impl QuorumRtts {
         cx.since(at) <= times::QUORUM_RTT_PERIODS * self.period
     }
 
-    /// The quorum RTT of this member or of another voter. `None` if too few voters have responded to it lately.
+    /// The quorum RTT of this member or of another voter. `None` if too few voters have responded
+    /// to it lately.
     pub(super) fn report_of(&self, cx: &Context, id: NodeId) -> Option<Report> {
         if id != cx.id {
             let (at, report) = cx.peer(id).record().path.survey?;
@@ -92,7 +95,8 @@ impl QuorumRtts {
         })
     }
 
-    /// This member's quorum RTT by the latest round trips. Unlike its report, this shows at once that the links have become slower.
+    /// This member's quorum RTT by the latest round trips. Unlike its report, this shows at once
+    /// that the links have become slower.
     pub(super) fn latest(&self, cx: &Context) -> Option<Duration> {
         to_majority(cx, |id| {
             cx.peer(id).shortest_round_trip()?;
@@ -100,8 +104,9 @@ impl QuorumRtts {
         })
     }
 
-    /// An election timeout that would work, if the links are too slow for the leader's lease. With still slower links, no leader stays
-    /// long enough to report that, and the voter with the best links counts.
+    /// An election timeout that would work, if the links are too slow for the leader's lease. With
+    /// still slower links, no leader stays long enough to report that, and the voter with the best
+    /// links counts.
     pub(crate) fn needed_timeout(&self, cx: &Context) -> Option<Duration> {
         let of_best_voter = || {
             let members = cx.state().membership();
@@ -125,9 +130,11 @@ impl QuorumRtts {
         self.probe_unless_done_within(cx, self.period);
     }
 
-    /// A follower probes the others, so that the verdict does not count on one that is [late](Peer::is_late).
+    /// A follower probes the others, so that the verdict does not count on one that is
+    /// [late](Peer::is_late).
     pub(super) fn watch_followers(&mut self, cx: &mut Context) {
-        // A pause of either process also makes a response late, which the next one should correct soon.
+        // A pause of either process also makes a response late, which the next one should correct
+        // soon.
         let pause = if cx.voters().any(Peer::is_late) {
             1
         } else {
@@ -165,7 +172,8 @@ impl QuorumRtts {
         // A read replica needs only the leader's report, for its status.
         let is_needed = |id: &NodeId| cx.leads() || cx.votes(*id) == Some(true);
         let peers = cx.state().membership().peers_of(cx.id).filter(is_needed);
-        // Datagrams for a host that is switched off wait in the send buffer, where they take the space of heartbeats.
+        // Datagrams for a host that is switched off wait in the send buffer, where they take the
+        // space of heartbeats.
         let peers: Vec<_> = peers
             .filter(|id| Some(*id) != except && cx.peer(*id).recent_handshake().is_some())
             .collect();
@@ -189,7 +197,8 @@ impl QuorumRtts {
     }
 }
 
-/// A voter does this at each heartbeat, so that no path stays [unmeasured](Peer::is_unmeasured) for long.
+/// A voter does this at each heartbeat, so that no path stays [unmeasured](Peer::is_unmeasured) for
+/// long.
 pub(crate) fn probe_new_voters(cx: &mut Context) {
     let probe = Probe {
         kind: Kind::Request,

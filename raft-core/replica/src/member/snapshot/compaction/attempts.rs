@@ -1,4 +1,5 @@
-//! The steps of writing one snapshot: the state machine takes an image, a job writes it, and the result becomes the newest snapshot.
+//! The steps of writing one snapshot: the state machine takes an image, a job writes it, and the
+//! result becomes the newest snapshot.
 
 use std::io;
 

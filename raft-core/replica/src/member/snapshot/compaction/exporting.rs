@@ -1,5 +1,7 @@
-//! Decides which snapshot other members get: the newest image, or an [export](crate::member::snapshot::exports) if the member
-//! [sends those](crate::member::context::snapshot_kind::SnapshotKind::sends_exports). A checkpoint has no data, so it is never offered.
+//! Decides which snapshot other members get: the newest image, or an
+//! [export](crate::member::snapshot::exports) if the member [sends
+//! those](crate::member::context::snapshot_kind::SnapshotKind::sends_exports). A checkpoint has no
+//! data, so it is never offered.
 
 use raft_core::LogPosition;
 use tracing::warn;
@@ -15,8 +17,8 @@ use crate::member::snapshot::exports::Exports;
 use crate::member::snapshot::retention::Interval;
 
 impl Compaction {
-    /// Turns a new image into a checkpoint if the member sends exports, and begins the export that was requested. Returns the task for
-    /// the state machine.
+    /// Turns a new image into a checkpoint if the member sends exports, and begins the export that
+    /// was requested. Returns the task for the state machine.
     pub(super) fn prepare(
         &mut self,
         cx: &Context,
@@ -62,7 +64,8 @@ impl Compaction {
             .map_or(self.has_failed(), Exports::is_unlikely)
     }
 
-    /// What the handshakes say about this member's exports. It changes at most once per election timeout.
+    /// What the handshakes say about this member's exports. It changes at most once per election
+    /// timeout.
     pub(crate) fn reports_no_exports(&self) -> bool {
         self.exports
             .as_ref()
@@ -102,8 +105,9 @@ impl Compaction {
         self.exports.iter().flat_map(Exports::positions)
     }
 
-    /// The unit in which entries are [kept](crate::member::snapshot::retention) for followers. A follower must be able to import an export and catch up
-    /// before they are deleted, however often a checkpoint is written meanwhile.
+    /// The unit in which entries are [kept](crate::member::snapshot::retention) for followers. A
+    /// follower must be able to import an export and catch up before they are deleted, however
+    /// often a checkpoint is written meanwhile.
     pub(in crate::member::snapshot) fn retained_interval(&self, cx: &Context) -> Interval {
         let limits = cx.settings.limits;
         match &self.exports {
@@ -125,8 +129,8 @@ impl Compaction {
         }
     }
 
-    /// A full follower may have no space for the snapshot that it is offered. Without a size hint, only a new one can tell whether
-    /// deletions have changed that.
+    /// A full follower may have no space for the snapshot that it is offered. Without a size hint,
+    /// only a new one can tell whether deletions have changed that.
     pub(crate) fn request_if_outdated(&mut self, cx: &Context) {
         let is_outdated = match &self.exports {
             Some(exports) => exports.may_speculate(cx),
@@ -137,7 +141,8 @@ impl Compaction {
         }
     }
 
-    /// Whether a disk could hold the state. `None` if only a new snapshot can tell, which is then requested.
+    /// Whether a disk could hold the state. `None` if only a new snapshot can tell, which is then
+    /// requested.
     pub(crate) fn fits_into(&mut self, cx: &Context, capacity: u64) -> Option<bool> {
         if let Some(exports) = &mut self.exports {
             return exports.fits_into(cx, capacity);

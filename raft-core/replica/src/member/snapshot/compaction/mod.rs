@@ -1,7 +1,9 @@
-//! Writes snapshots of this member's own state, one at a time, and tracks the newest one. [`triggers`] decides when,
-//! [`attempts`] has the steps, and [`exporting`] decides which snapshot other members get.
+//! Writes snapshots of this member's own state, one at a time, and tracks the newest one.
+//! [`triggers`] decides when, [`attempts`] has the steps, and [`exporting`] decides which snapshot
+//! other members get.
 //!
-//! Entries and older snapshots are deleted only once a newer snapshot that includes them is synced and read back, or the database is synced.
+//! Entries and older snapshots are deleted only once a newer snapshot that includes them is synced
+//! and read back, or the database is synced.
 
 mod attempts;
 mod exporting;
@@ -32,7 +34,8 @@ pub(crate) struct Compaction {
     unreadable: LogIndex,
     /// Whether a follower has just asked for a newer snapshot. It repeats the request.
     is_requested: bool,
-    /// The entry that a snapshot must cover [on demand](super::on_demand). A failed attempt resets it.
+    /// The entry that a snapshot must cover [on demand](super::on_demand). A failed attempt resets
+    /// it.
     pub(super) demanded: LogIndex,
     state_size: StateSize,
     /// When the previous attempt ended.
@@ -57,7 +60,8 @@ enum Condition {
     #[default]
     Intact,
     Corrupt,
-    /// It is a placeholder, or is about to be replaced by one. The member awaits the leader's snapshot of this position.
+    /// It is a placeholder, or is about to be replaced by one. The member awaits the leader's
+    /// snapshot of this position.
     Discarded(LogPosition),
 }
 
@@ -184,8 +188,9 @@ impl Compaction {
         }
     }
 
-    /// Notices that the state has shrunk by a quarter. A smaller snapshot is then worth writing if the snapshot and the log take more
-    /// than two segments, or if a full follower may have no space for the current one.
+    /// Notices that the state has shrunk by a quarter. A smaller snapshot is then worth writing if
+    /// the snapshot and the log take more than two segments, or if a full follower may have no
+    /// space for the current one.
     pub(super) fn watch_state_size(&mut self, cx: &Context, space: &Space) {
         let usage = space.usage();
         let size = &mut self.state_size;
@@ -209,11 +214,13 @@ impl Compaction {
         }
     }
 
-    /// Replaces the snapshot and the log by a placeholder, because the leader's snapshot fits only without them. A database stays as it is.
+    /// Replaces the snapshot and the log by a placeholder, because the leader's snapshot fits only
+    /// without them. A database stays as it is.
     ///
-    /// This is safe only if that snapshot is more up to date than this member's log. A majority then holds a committed entry that this
-    /// member does not have, and therefore all earlier ones. Until it has installed a snapshot, the member accepts no entries, so it
-    /// cannot win an election. It keeps the position of its last entry, so it votes as before.
+    /// This is safe only if that snapshot is more up to date than this member's log. A majority
+    /// then holds a committed entry that this member does not have, and therefore all earlier ones.
+    /// Until it has installed a snapshot, the member accepts no entries, so it cannot win an
+    /// election. It keeps the position of its last entry, so it votes as before.
     pub(super) fn discard_state(&mut self, cx: &Context, awaits: LogPosition) {
         let remedy = "give this member as much disk space as the others; it has no copy of the state until the leader's snapshot arrives";
         warn!(event = "state_discarded", node = cx.id.0, remedy);

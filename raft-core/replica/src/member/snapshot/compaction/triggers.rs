@@ -34,8 +34,9 @@ impl Compaction {
         cx.since(self.ended) >= self.cost.speculative_pause()
     }
 
-    /// The growth of the log at which a snapshot is due. It differs between members by up to a quarter: if all of them wrote their
-    /// snapshots at the same time, every majority would be slow.
+    /// The growth of the log at which a snapshot is due. It differs between members by up to a
+    /// quarter: if all of them wrote their snapshots at the same time, every majority would be
+    /// slow.
     fn interval(&self, cx: &Context) -> u64 {
         let members = cx.state().membership();
         let limit = cx
@@ -53,7 +54,8 @@ impl Compaction {
         let frees_space = match space.level() {
             Level::Normal => false,
             Level::Compact | Level::Throttle => true,
-            // Deletions may have made the state fit. The size is only a hint, so a snapshot is also tried now and then.
+            // Deletions may have made the state fit. The size is only a hint, so a snapshot is also
+            // tried now and then.
             Level::Full => {
                 space.usage().waiting > 0
                     || size.now < size.peak && rested >= times::HOUSEKEEPING

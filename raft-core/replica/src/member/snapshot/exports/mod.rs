@@ -1,12 +1,14 @@
 //! Writes the exports of a database, and decides how long they stay on disk.
 //!
-//! A database is its own snapshot, so its member normally writes only *checkpoints*: snapshots without data. An *export* is a snapshot
-//! with the data, written because another member has asked for it, or received from one. All members that need it share it. When none
-//! does, a checkpoint replaces it.
+//! A database is its own snapshot, so its member normally writes only *checkpoints*: snapshots
+//! without data. An *export* is a snapshot with the data, written because another member has asked
+//! for it, or received from one. All members that need it share it. When none does, a checkpoint
+//! replaces it.
 //!
-//! Writing an export runs the application's code, which may fail or never return. So nothing else waits for it: it has
-//! [`Lane::Image`](crate::member::Lane::Image) to itself, and checkpoints continue beside it. Each export begins with a checkpoint of the
-//! same entry, whose file it replaces in the end. Later checkpoints therefore have other file names, and cannot overwrite it.
+//! Writing an export runs the application's code, which may fail or never return. So nothing else
+//! waits for it: it has [`Lane::Image`](crate::member::Lane::Image) to itself, and checkpoints
+//! continue beside it. Each export begins with a checkpoint of the same entry, whose file it
+//! replaces in the end. Later checkpoints therefore have other file names, and cannot overwrite it.
 //!
 //! [`size`] tells whether an export would fit on a disk.
 
@@ -96,7 +98,8 @@ impl Exports {
         self.writing.as_ref().map(Writing::position)
     }
 
-    /// The exports whose receivers need the entries after them. One that hangs would keep several times the database's size in the log.
+    /// The exports whose receivers need the entries after them. One that hangs would keep several
+    /// times the database's size in the log.
     pub(super) fn expected(&self) -> impl Iterator<Item = LogPosition> + use<> {
         let unfinished = self.unfinished().filter(|_| !self.hangs());
         self.current()
@@ -184,7 +187,8 @@ impl Exports {
         self.is_requested
     }
 
-    /// Whether a new export may differ from the latest one, and is worth its cost even if that is unlikely.
+    /// Whether a new export may differ from the latest one, and is worth its cost even if that is
+    /// unlikely.
     pub(super) fn may_speculate(&self, cx: &Context) -> bool {
         let measured = self.measured.as_ref();
         measured.is_none_or(|measured| {
@@ -192,7 +196,8 @@ impl Exports {
         })
     }
 
-    /// Whether an empty disk could receive and import the database. `None` if only a new export can tell, which is then requested.
+    /// Whether an empty disk could receive and import the database. `None` if only a new export can
+    /// tell, which is then requested.
     pub(super) fn fits_into(&mut self, cx: &Context, capacity: u64) -> Option<bool> {
         let is_current = |measured: &&Measured| {
             measured.index == cx.state().commit() || cx.now < measured.current_until
@@ -292,7 +297,8 @@ impl Exports {
             warn!(event = "export_failed", node = cx.id.0, %error, remedy);
         }
         self.size.is_at_least(writing.bytes());
-        // The previous export may take the space that was missing, and a member that cannot store it would ask for it for ever.
+        // The previous export may take the space that was missing, and a member that cannot store
+        // it would ask for it for ever.
         self.withdraw();
         self.failed = Some(Failed {
             retry_at: cx.now + times::DISK_RETRY.max(self.cost.usual()),
@@ -307,7 +313,8 @@ impl Exports {
         }
         let was_unable = self.is_unable;
         self.is_unable = self.status(cx).is_some();
-        // The pause after a long export is long, too. It is pointless once the space that was missing has appeared.
+        // The pause after a long export is long, too. It is pointless once the space that was
+        // missing has appeared.
         if let Some(failed) = self.failed.as_mut().filter(|failed| failed.errors == 0)
             && was_unable
             && !self.is_unable

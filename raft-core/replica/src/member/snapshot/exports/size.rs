@@ -1,20 +1,22 @@
 //! Estimates the size of an export without writing one, and tells whether it would fit on a disk.
 //!
-//! No space is reserved for exports, and a cluster may run for months without one. So a member warns in advance, while an operator can
-//! still enlarge the disk without a member waiting for it.
+//! No space is reserved for exports, and a cluster may run for months without one. So a member
+//! warns in advance, while an operator can still enlarge the disk without a member waiting for it.
 //!
-//! The estimate is the size of the latest export of this process, or zero, plus the change since then. That change comes from
-//! [`size_hint`](crate::Database::size_hint). Without a hint it is the space that the disk has lost or gained, but no more growth than
-//! the committed entries can explain.
+//! The estimate is the size of the latest export of this process, or zero, plus the change since
+//! then. That change comes from [`size_hint`](crate::Database::size_hint). Without a hint it is the
+//! space that the disk has lost or gained, but no more growth than the committed entries can
+//! explain.
 
 use tracing::warn;
 
 use crate::member::context::Context;
 
-/// An export is assumed to be at most this many times as large as the hint, which may be the size of compressed files.
+/// An export is assumed to be at most this many times as large as the hint, which may be the size
+/// of compressed files.
 const MAX_EXPANSION: u64 = 16;
-/// The log usually stays below this many times its [limit](crate::member::Limits::log). With its momentary size, the warning would come
-/// and go with each checkpoint.
+/// The log usually stays below this many times its [limit](crate::member::Limits::log). With its
+/// momentary size, the warning would come and go with each checkpoint.
 const LOG_FACTOR: u64 = 2;
 
 #[derive(Default)]
@@ -79,7 +81,8 @@ impl Size {
         (self.shortfall > 0).then_some(self.shortfall)
     }
 
-    /// Call this while no export and no import changes the free space. `capacity` includes the log, which takes `log` bytes of it.
+    /// Call this while no export and no import changes the free space. `capacity` includes the log,
+    /// which takes `log` bytes of it.
     pub(crate) fn observe(&mut self, cx: &Context, capacity: u64, log: u64) {
         self.estimate = self.on_capacity(capacity);
         let limits = cx.settings.limits;
@@ -120,8 +123,8 @@ impl Size {
         size
     }
 
-    /// Whether an empty disk could hold an export beside the imported database, and would not be full afterwards. `None` if that depends
-    /// on the size of the export, and it is unknown.
+    /// Whether an empty disk could hold an export beside the imported database, and would not be
+    /// full afterwards. `None` if that depends on the size of the export, and it is unknown.
     pub(super) fn fits_into(
         &self,
         cx: &Context,

@@ -1,4 +1,5 @@
-//! Follows an export that is being written, and notices if it hangs. A large export may take hours, so only silence counts.
+//! Follows an export that is being written, and notices if it hangs. A large export may take hours,
+//! so only silence counts.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -29,8 +30,8 @@ enum Stage {
     Pinning,
     /// The checkpoint is being written.
     Pinned(WriteImage, CheckImage),
-    /// `seen` is the number of bytes at the latest tick. The silence grows with each tick, not with the clock, so that a process that was
-    /// suspended raises no alarm.
+    /// `seen` is the number of bytes at the latest tick. The silence grows with each tick, not with
+    /// the clock, so that a process that was suspended raises no alarm.
     Running {
         seen: u64,
         silence: Duration,

@@ -1,4 +1,5 @@
-//! The names of roles and reasons in logs. Operators match on them, so they are spelled out: renaming a variant must not change them.
+//! The names of roles and reasons in logs. Operators match on them, so they are spelled out:
+//! renaming a variant must not change them.
 
 use std::fmt;
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The upper bounds of the buckets of [`Timings`], in seconds, ascending. Longer durations are in no bucket.
+/// The upper bounds of the buckets of [`Timings`], in seconds, ascending. Longer durations are in
+/// no bucket.
 pub const TIMING_BOUNDS: [f64; 13] = [
     0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0,
 ];

@@ -6,7 +6,8 @@ use raft_core::report::LostReason;
 use raft_core::state::RoleKind;
 use raft_core::{LogIndex, NodeId, Term};
 
-/// The role and the lease of a member. All of it is durable. Times are readings of the driver's clock.
+/// The role and the lease of a member. All of it is durable. Times are readings of the driver's
+/// clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct View {
@@ -28,7 +29,8 @@ pub struct View {
     pub handing_over: bool,
     /// Whether this node was removed from its cluster.
     pub removed: bool,
-    /// Whether the driver must end each linearizable read with [`Refusal::WrongState`](crate::Refusal::WrongState), once it has caught up.
+    /// Whether the driver must end each linearizable read with
+    /// [`Refusal::WrongState`](crate::Refusal::WrongState), once it has caught up.
     pub has_wrong_state: bool,
     /// What the leader's [work](crate::member::Supervision) may do.
     pub permit: Permit,
@@ -36,7 +38,8 @@ pub struct View {
     pub(crate) committed: Option<(Term, LogIndex)>,
 }
 
-/// What the stops of voters allow the leader's [work](crate::member::Supervision) to do. It needs the lease in any case.
+/// What the stops of voters allow the leader's [work](crate::member::Supervision) to do. It needs
+/// the lease in any case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permit {
     /// It may start.
@@ -62,7 +65,8 @@ pub struct Tenure {
 }
 
 impl View {
-    /// The term of a valid lease, and how long it lasts unless it is extended. Read the clock after you have taken the view.
+    /// The term of a valid lease, and how long it lasts unless it is extended. Read the clock after
+    /// you have taken the view.
     pub fn lease_at(&self, now: Duration) -> Option<(Term, Duration)> {
         let (term, end) = self.lease?;
         (now < end).then(|| (term, end - now))
@@ -74,8 +78,9 @@ impl View {
         self.lease_at(now)
     }
 
-    /// The fast path for a linearizable read on a leader: the entry that the state machine must have applied. With `None`, use
-    /// [`Input::Read`](crate::member::Input::Read). Call this on a view that was taken after the read arrived.
+    /// The fast path for a linearizable read on a leader: the entry that the state machine must
+    /// have applied. With `None`, use [`Input::Read`](crate::member::Input::Read). Call this on a
+    /// view that was taken after the read arrived.
     pub fn read_index(&self, now: Duration) -> Option<LogIndex> {
         let (term, index) = self.committed.filter(|_| !self.has_wrong_state)?;
         (self.lease_at(now)?.0 == term).then_some(index)

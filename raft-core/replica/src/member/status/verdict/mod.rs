@@ -1,16 +1,21 @@
-//! Sums up a [`Survey`] in one line, such as `healthy, tolerates 1 failure`. A tool for operators can show that line.
+//! Sums up a [`Survey`] in one line, such as `healthy, tolerates 1 failure`. A tool for operators
+//! can show that line.
 //!
-//! An operator stops a node on the strength of this line. So it never promises more than the reports show: a voter counts only if it has
-//! responded, follows the leader, responds to its heartbeats, accepts entries, has caught up, and hears the other voters. The simulator
-//! checks that by stopping as many voters as a verdict allows.
+//! An operator stops a node on the strength of this line. So it never promises more than the
+//! reports show: a voter counts only if it has responded, follows the leader, responds to its
+//! heartbeats, accepts entries, has caught up, and hears the other voters. The simulator checks
+//! that by stopping as many voters as a verdict allows.
 //!
-//! A voter does not count if it is stopping, takes two election timeouts (`QUORUM_TIMEOUTS`) to respond to the leader's heartbeats, accepts no
-//! entries, has not stored and applied the recent commits, cannot replace a file as a vote requires, or does not hear another voter. A round
-//! trip of 1.5 election timeouts (`ELECTION_ROUND_TRIP_PERCENT`) counts as not hearing, and so does one that is not measured yet. The leader's
-//! heartbeats say on which voters it counts, so any member can give the verdict. A fault shows within 16 election timeouts.
+//! A voter does not count if it is stopping, takes two election timeouts (`QUORUM_TIMEOUTS`) to
+//! respond to the leader's heartbeats, accepts no entries, has not stored and applied the recent
+//! commits, cannot replace a file as a vote requires, or does not hear another voter. A round trip
+//! of 1.5 election timeouts (`ELECTION_ROUND_TRIP_PERCENT`) counts as not hearing, and so does one
+//! that is not measured yet. The leader's heartbeats say on which voters it counts, so any member
+//! can give the verdict. A fault shows within 16 election timeouts.
 //!
-//! The leader promotes a replacement disk or an extra node as soon as it has caught up. Until then, nobody knows whether that node hears the
-//! other voters. So the verdict already uses the majority that will be needed afterwards.
+//! The leader promotes a replacement disk or an extra node as soon as it has caught up. Until then,
+//! nobody knows whether that node hears the other voters. So the verdict already uses the majority
+//! that will be needed afterwards.
 
 mod problem;
 mod survey;
@@ -41,7 +46,8 @@ impl Verdict {
     }
 }
 
-/// A sentence with the remedy for links that are too slow for the lease, given an election timeout that would work.
+/// A sentence with the remedy for links that are too slow for the lease, given an election timeout
+/// that would work.
 pub fn describe_slow_links(seconds: f64) -> String {
     format!(
         "the links are too slow for the leader's lease (stop all nodes, and start them with Options::election_timeout {seconds}s)"
@@ -121,7 +127,8 @@ impl Voters<'_> {
         )
     }
 
-    /// A sentence for each member with a problem, including those that do not vote, and for what the list of members does not show.
+    /// A sentence for each member with a problem, including those that do not vote, and for what
+    /// the list of members does not show.
     fn problems(&self) -> Vec<String> {
         let describe = |id| Some(format!("node {id} {}", self.survey.problem(id)?));
         let mut problems: Vec<_> = self.survey.ids().filter_map(describe).collect();
@@ -168,7 +175,8 @@ impl Voters<'_> {
         self.survey.report(id).is_some_and(|report| report.witness)
     }
 
-    /// A witness or a paused node leads if no other voter can, but starts no program. A forgotten pause makes that last.
+    /// A witness or a paused node leads if no other voter can, but starts no program. A forgotten
+    /// pause makes that last.
     fn reasons_for_no_program(&self) -> Vec<String> {
         let Some((leader, report)) = self.survey.leader() else {
             return Vec::new();
@@ -192,7 +200,8 @@ impl Voters<'_> {
         witness.into_iter().chain(paused).collect()
     }
 
-    /// A sentence for each such condition. A member with a [`HealthProblem`] is left out, because that may be the cause.
+    /// A sentence for each such condition. A member with a [`HealthProblem`] is left out, because
+    /// that may be the cause.
     fn conditions(&self, scope: Scope) -> Vec<String> {
         let mut nodes = BTreeMap::<_, Vec<_>>::new();
         for member in self.survey.log.iter().flat_map(|log| &log.members) {
@@ -279,7 +288,8 @@ impl Voters<'_> {
         leaders.find(|id| self.survey.report(*id).is_none())
     }
 
-    /// Why writes do not commit although a majority seems to work. A follower's own trouble does not stop the others.
+    /// Why writes do not commit although a majority seems to work. A follower's own trouble does
+    /// not stop the others.
     fn obstacle(&self, leader: NodeId) -> Option<Cause> {
         let trouble = |id| self.survey.member(id).and_then(|member| member.trouble);
         let diagnosis = self.survey.log.and_then(|log| log.cannot_commit);
@@ -288,7 +298,8 @@ impl Voters<'_> {
         trouble(leader).or(diagnosis.filter(is_general))
     }
 
-    /// The verdict for a cluster that commits. It survives a failure only if a majority remains, and someone in it may become the leader.
+    /// The verdict for a cluster that commits. It survives a failure only if a majority remains,
+    /// and someone in it may become the leader.
     fn tolerance(&self, leader: NodeId) -> Verdict {
         let is_successor = |id: &&NodeId| {
             **id != leader
@@ -316,7 +327,8 @@ impl Voters<'_> {
                 problems.join("; ")
             ));
         }
-        // A promotion can take effect before the operator acts on this verdict, and nobody knows yet whether the new voter hears the others.
+        // A promotion can take effect before the operator acts on this verdict, and nobody knows
+        // yet whether the new voter hears the others.
         let growth = self.majority_after_promotions() - self.majority();
         if spare > 0 && growth > 0 {
             problems.push("a joining node is about to enlarge the majority".to_owned());
@@ -339,7 +351,8 @@ impl Voters<'_> {
         Verdict { text, tolerates }
     }
 
-    /// Without heartbeats, the node that was asked does not learn what the leader holds against the other voters.
+    /// Without heartbeats, the node that was asked does not learn what the leader holds against the
+    /// other voters.
     fn misses_heartbeats(&self) -> bool {
         let survey = self.survey;
         let node = self.survey.node;

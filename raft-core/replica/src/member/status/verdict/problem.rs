@@ -24,7 +24,8 @@ pub enum HealthProblem {
     Trouble(Option<Cause>),
     /// It still works, but is certain to exit.
     Stopping,
-    /// It sends reports, but does not respond to the leader's heartbeats in time, for example because its disk hangs.
+    /// It sends reports, but does not respond to the leader's heartbeats in time, for example
+    /// because its disk hangs.
     Unresponsive,
     /// It has not stored or applied what is committed.
     Behind,
@@ -105,7 +106,8 @@ impl Survey<'_> {
         }
     }
 
-    /// Whether no member has a problem that often ends within a moment, so that repeating the survey is of no use.
+    /// Whether no member has a problem that often ends within a moment, so that repeating the
+    /// survey is of no use.
     pub fn is_settled(&self) -> bool {
         let is_doubted = |id| {
             let impairment = self.member(id).and_then(|status| status.doubt);

@@ -39,8 +39,9 @@ pub struct Survey<'a> {
     pub needed_timeout_seconds: Option<f64>,
     /// That node and its peers, each with its report unless it has not responded.
     pub responses: BTreeMap<NodeId, Option<Report>>,
-    /// The commit index in the leader's first report. The reports are taken at different moments, so under load their commit indexes always
-    /// differ. A member is behind only if it does not reach this one while the survey is repeated.
+    /// The commit index in the leader's first report. The reports are taken at different moments,
+    /// so under load their commit indexes always differ. A member is behind only if it does not
+    /// reach this one while the survey is repeated.
     pub goal: Option<LogIndex>,
 }
 
@@ -54,7 +55,8 @@ impl<'a> Survey<'a> {
         self.members().find(|member| member.id == id)
     }
 
-    /// The members in order. Until the node knows them, and if it has no log, these are the configured nodes.
+    /// The members in order. Until the node knows them, and if it has no log, these are the
+    /// configured nodes.
     pub fn ids(&self) -> impl Iterator<Item = NodeId> + use<> {
         let mut ids: Vec<NodeId> = self.members().map(|member| member.id).collect();
         if ids.is_empty() {
@@ -72,7 +74,8 @@ impl<'a> Survey<'a> {
         self.ids().filter(|id| self.votes(*id))
     }
 
-    /// How many members the leader will promote by itself once they have caught up: replacement disks and extra nodes.
+    /// How many members the leader will promote by itself once they have caught up: replacement
+    /// disks and extra nodes.
     pub(super) fn pending_promotions(&self) -> usize {
         let is_healing = |id| self.log.is_some_and(|log| log.missing.contains(&id));
         let learners = self.members().filter(|status| !status.votes);
@@ -81,8 +84,8 @@ impl<'a> Survey<'a> {
             .count()
     }
 
-    /// What a member says about itself, if it has responded. An excluded disk does not speak for the member: it may even lead another
-    /// cluster.
+    /// What a member says about itself, if it has responded. An excluded disk does not speak for
+    /// the member: it may even lead another cluster.
     pub fn report(&self, id: NodeId) -> Option<Report> {
         let is_excluded = self.log.is_some_and(|log| log.excluded.contains(&id));
         self.response(id).filter(|_| !is_excluded)

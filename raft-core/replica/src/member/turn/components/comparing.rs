@@ -1,4 +1,5 @@
-//! Connects [comparisons](crate::member::comparison) to the log: the state machine is pinned exactly after the chosen entry.
+//! Connects [comparisons](crate::member::comparison) to the log: the state machine is pinned
+//! exactly after the chosen entry.
 
 use raft_core::{LogPosition, NodeId};
 
@@ -8,7 +9,8 @@ use crate::member::markers::Marker;
 use crate::member::wire::compared::Compared;
 
 impl Components {
-    /// Splits the entries up to `through` if a comparison needs the state in between, and gives the state machine the first part.
+    /// Splits the entries up to `through` if a comparison needs the state in between, and gives the
+    /// state machine the first part.
     pub(super) fn apply_compared_entries(&mut self, cx: &mut Context, through: LogPosition) {
         let Some(index) = self.comparisons.awaited() else {
             return;
@@ -47,8 +49,9 @@ impl Components {
         self.comparisons.poll(cx, &mut self.links);
     }
 
-    /// The stream of a snapshot has ended. The report is stored first, and in the lane that then completes the snapshot's file, so a crash
-    /// cannot leave this member with a differing state that it does not know of.
+    /// The stream of a snapshot has ended. The report is stored first, and in the lane that then
+    /// completes the snapshot's file, so a crash cannot leave this member with a differing state
+    /// that it does not know of.
     pub(crate) fn snapshot_ended(&mut self, cx: &mut Context, from: NodeId, is_complete: bool) {
         if is_complete && self.snapshots.receiver.is_receiving_from(from) {
             self.comparisons.state_received(cx, from);

@@ -16,7 +16,8 @@ impl Components {
         for id in BTreeSet::from_iter(cx.state().membership().iter().chain(leader)) {
             let peer = cx.peer(id);
             let lagged_at = peer.is_behind().then_some(cx.now);
-            // These ticks count only while the follower keeps up, because the limit matters most when it stalls.
+            // These ticks count only while the follower keeps up, because the limit matters most
+            // when it stalls.
             let progress = peer.progress().filter(|_| cx.votes(id) == Some(true));
             let tight_ticks = progress.map_or(0, |progress| {
                 let keeps_up = peer.is_in_touch() && progress.matched >= cx.state().commit();

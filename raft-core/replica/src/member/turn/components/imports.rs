@@ -12,8 +12,8 @@ use crate::member::context::stepper::Stepper;
 use crate::member::snapshot::missing::ExportSearch;
 
 impl Components {
-    /// Whether the database has yet to accept the newest export, which is not passed on until then. An import without space may never
-    /// end, and must not withhold what may be the last copy.
+    /// Whether the database has yet to accept the newest export, which is not passed on until then.
+    /// An import without space may never end, and must not withhold what may be the last copy.
     pub(super) fn is_checking_export(&self, cx: &Context) -> bool {
         cx.snapshot_kind.sends_exports()
             && !self.applier.loading().is_empty()
@@ -38,7 +38,8 @@ impl Components {
         };
         self.snapshots.export_rejected(cx, position, &reason);
         self.unanswered.clear();
-        // A member stands in during an import if no other voter can be elected, but it must not lead without a database.
+        // A member stands in during an import if no other voter can be elected, but it must not
+        // lead without a database.
         match cx.state().role() {
             Role::Follower(_) => return ControlFlow::Continue(()),
             Role::PreCandidate(_) | Role::Candidate(_) => _ = cx.step(Event::Pause),

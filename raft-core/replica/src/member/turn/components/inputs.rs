@@ -1,4 +1,5 @@
-//! What [`Components`] does with each input: a client's request, a peer's message, a change of a link, or a finished job.
+//! What [`Components`] does with each input: a client's request, a peer's message, a change of a
+//! link, or a finished job.
 
 use std::time::Duration;
 
@@ -60,7 +61,8 @@ impl Components {
         }
         self.snapshots.search.responded(from);
         if missing::restores_database(cx, position) && accepts_term(cx, from, term) {
-            // The export commits its entries here, and a leader of an earlier term may not have them.
+            // The export commits its entries here, and a leader of an earlier term may not have
+            // them.
             cx.step(Event::RaiseTerm { at_least: term });
             self.snapshots.receiver.offered(cx, from, position);
         }
@@ -68,8 +70,8 @@ impl Components {
 
     /// Responds to a member whose database is missing.
     pub(crate) fn offer_export(&mut self, cx: &mut Context, to: NodeId, at_least: LogPosition) {
-        // A removed node gets no more entries, so it cannot use an export, and would ask for ever. Without a leader, this member may have
-        // missed that it was added again.
+        // A removed node gets no more entries, so it cannot use an export, and would ask for ever.
+        // Without a leader, this member may have missed that it was added again.
         let is_removed = self.book.is_former_member(cx, to) && cx.known_leader().is_some();
         if is_removed || !self.has_state(cx) || self.is_checking_export(cx) {
             return;
@@ -83,10 +85,12 @@ impl Components {
     /// Accepts a request of a client on this node.
     pub(crate) fn submit(&mut self, cx: &Context, request: Submission) {
         self.applier.hurry(cx);
-        // A session's first request names the initial state, so it must wait for the snapshot that is about to replace that state.
+        // A session's first request names the initial state, so it must wait for the snapshot that
+        // is about to replace that state.
         let has_state = self.snapshots.has_state() && !cx.snapshot_kind.is_missing();
         if !cx.is_joining() && has_state && !self.is_removed() {
-            // In an overload, requests and entries wait for the state machines, and a restart would not help.
+            // In an overload, requests and entries wait for the state machines, and a restart would
+            // not help.
             if self.applier.backlog() > 0 && !self.health.lag.is_caught_up(cx, self.applied()) {
                 self.unanswered.clear();
             } else {
@@ -104,7 +108,8 @@ impl Components {
         }
     }
 
-    /// Accepts a request that a follower has forwarded. If this member is not the leader, the client retries with the right one.
+    /// Accepts a request that a follower has forwarded. If this member is not the leader, the
+    /// client retries with the right one.
     pub(crate) fn receive_request(&mut self, cx: &Context, from: NodeId, request: Submission) {
         self.batching.hurry(cx, from);
         if cx.leads() {
@@ -156,7 +161,8 @@ impl Components {
             };
             return cx.receive(from, Message::AppendEntries(message), Contents::default());
         }
-        // A member without its state is admitted only messages from which it stores nothing, so it needs no space for them.
+        // A member without its state is admitted only messages from which it stores nothing, so it
+        // needs no space for them.
         let awaits_in_vain = self.snapshots.awaits_in_vain(cx);
         let is_admitted = self.snapshots.admit_entries(cx, &self.space, &message)
             && (!self.snapshots.has_state()
@@ -186,7 +192,8 @@ impl Components {
         self.snapshots.sender.follower_responded(cx, from, result);
         self.batching.follower_responded(cx, from);
         self.send_queues.follower_responded(cx, from);
-        // The core offers no snapshot to a voter that has lost its disk. This one shows that node its loss, so that it stops or heals.
+        // The core offers no snapshot to a voter that has lost its disk. This one shows that node
+        // its loss, so that it stops or heals.
         if result == AppendResult::NoBase && cx.votes(from) == Some(true) {
             self.offer_snapshot(cx, from, LogPosition::default());
         }
@@ -297,7 +304,8 @@ impl Components {
         }
     }
 
-    /// Old entries were read from disk. A snapshot can replace unreadable ones only if they have been applied.
+    /// Old entries were read from disk. A snapshot can replace unreadable ones only if they have
+    /// been applied.
     fn entries_read(&mut self, cx: &Context, read: ReadResult) -> Result<(), Failure> {
         let request = read.request;
         let first = read.request.first;

@@ -38,10 +38,11 @@ impl Fitness for Components {
 }
 
 impl Components {
-    /// Whether the member reads from its streams. A follower stops while its disk or its state machine is behind, which slows the leader.
+    /// Whether the member reads from its streams. A follower stops while its disk or its state
+    /// machine is behind, which slows the leader.
     ///
-    /// A database without space may never catch up, and only an export from the streams can then help. So that follower reads on, and
-    /// limits its backlog by dropping entries.
+    /// A database without space may never catch up, and only an export from the streams can then
+    /// help. So that follower reads on, and limits its backlog by dropping entries.
     pub(crate) fn accepts_streams(&self, cx: &Context) -> bool {
         let waiting = if self.replay.is_under_way() {
             self.log.entries().bytes()
@@ -103,8 +104,9 @@ impl Components {
         self.book.is_removed()
     }
 
-    /// `is_settled` means that the member has carried out all actions of the core, except those that wait for a write of the log.
-    /// `is_polled` means that the turn has included a call of [`poll`](Self::poll) after all of them.
+    /// `is_settled` means that the member has carried out all actions of the core, except those
+    /// that wait for a write of the log. `is_polled` means that the turn has included a call of
+    /// [`poll`](Self::poll) after all of them.
     pub(crate) fn check(
         &self,
         cx: &Context,
@@ -177,7 +179,8 @@ impl Components {
 
     pub(crate) fn status(&self, cx: &Context) -> LogStatus {
         let exports = self.snapshots.compaction.exports.as_ref();
-        // The core's commit index also covers entries that still wait for the disk, and would hide that it hangs.
+        // The core's commit index also covers entries that still wait for the disk, and would hide
+        // that it hangs.
         let stored = self.log.commit.max(self.applier.applying()).index;
         let mut status = LogStatus {
             cannot_export: exports.and_then(|exports| exports.status(cx)),

@@ -7,7 +7,8 @@ use serde_json::{from_value, json};
 use super::*;
 use crate::wording::for_operator;
 
-/// A healthy cluster that node 1 leads, as node `local` sees it. The ids after the voters are read replicas.
+/// A healthy cluster that node 1 leads, as node `local` sees it. The ids after the voters are read
+/// replicas.
 fn cluster(local: u64, voters: u64, learners: u64) -> Survey {
     let report = |id: u64| {
         let mut status = Status::default();

@@ -1,7 +1,8 @@
 //! The health check of `raft exec`, which finds a child that runs but does not work.
 //!
-//! The checks run under a keeper of their own, which kills a check at its timeout or at the end of the lease, and kills whatever it leaves
-//! behind. The child's keeper knows nothing of them, so no check can delay a lease, a kill or a transfer.
+//! The checks run under a keeper of their own, which kills a check at its timeout or at the end of
+//! the lease, and kills whatever it leaves behind. The child's keeper knows nothing of them, so no
+//! check can delay a lease, a kill or a transfer.
 
 mod schedule;
 
@@ -35,11 +36,13 @@ pub(super) struct Health {
     handle: Handle,
     command: String,
     schedule: Schedule,
-    /// The order that has started the child's latest run. Its checks get the same term, variables and privileges.
+    /// The order that has started the child's latest run. Its checks get the same term, variables
+    /// and privileges.
     run: Option<Start>,
     events: Sender<Input>,
     keeper: Option<Keeper>,
-    /// Set only while a check is awaited. The extensions of the lease would fill the connection of a keeper that waits for a blocked check.
+    /// Set only while a check is awaited. The extensions of the lease would fill the connection of
+    /// a keeper that waits for a blocked check.
     link: SharedLink,
     /// The number of keepers dropped so far, which identifies the current one.
     number: u64,
@@ -75,7 +78,8 @@ impl Health {
             has_passed: false,
             group: None,
         };
-        // Starting a process may wait for a disk, so do it before a child depends on this thread. The first check reports any error.
+        // Starting a process may wait for a disk, so do it before a child depends on this thread.
+        // The first check reports any error.
         let _ = health.keeper();
         extend_lease(handle, &health.link);
         health.publish();
@@ -161,7 +165,8 @@ impl Health {
     fn cancel(&mut self) {
         if let Some(link) = lock(&self.link).take() {
             link.send(&Order::GiveUp);
-            // A suspended keeper would read that only at the end of the lease, but a transfer does not wait for it.
+            // A suspended keeper would read that only at the end of the lease, but a transfer does
+            // not wait for it.
             self.kill_group();
             self.check = Check::Cancelled;
         }

@@ -1,4 +1,5 @@
-//! Decides when a health check runs, and when its failures make the child unhealthy. It reads no clock and starts no process.
+//! Decides when a health check runs, and when its failures make the child unhealthy. It reads no
+//! clock and starts no process.
 
 use std::time::Duration;
 
@@ -131,7 +132,8 @@ mod tests {
         ChildOptions::from_arg_matches(&command.try_get_matches_from(options.split_whitespace())?)
     }
 
-    /// Runs checks that pass (`+`), fail (`-`), hang (`h`) or lose the lease (`l`), and returns after how many seconds the child is unhealthy.
+    /// Runs checks that pass (`+`), fail (`-`), hang (`h`) or lose the lease (`l`), and returns
+    /// after how many seconds the child is unhealthy.
     fn unhealthy_after(schedule: &mut Schedule, run: u64, checks: &str) -> Option<u64> {
         let began = Duration::from_secs(1_000 * run);
         schedule.begin(began);

@@ -24,7 +24,8 @@ pub(crate) struct Settings {
     pub(crate) heartbeat_interval: Duration,
 }
 
-/// The time, and the state of the node and of the health checks. The driver reads them anew for each step.
+/// The time, and the state of the node and of the health checks. The driver reads them anew for
+/// each step.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Observation {
     pub(crate) now: Instant,
@@ -67,12 +68,13 @@ pub(crate) enum Event {
     OrphansKilled(Result<(), String>),
 }
 
-/// The driver executes these in order, without waiting for the node. An action that has a result is the last of its
-/// step, and that result is the next event.
+/// The driver executes these in order, without waiting for the node. An action that has a result is
+/// the last of its step, and that result is the next event.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Action {
     StartKeeper,
-    /// Have the keeper start the child, and begin its health checks, unless a restore may be under way. From then on, a restore waits.
+    /// Have the keeper start the child, and begin its health checks, unless a restore may be under
+    /// way. From then on, a restore waits.
     Start {
         term: Term,
         until: Instant,
@@ -80,7 +82,8 @@ pub(crate) enum Action {
     Order(Order),
     /// Kill the keeper, and with it the child. Its connection then closes.
     KillKeeper,
-    /// Kill the keeper, this process group, and every other descendant of this process. Wait at most `patience` for their death.
+    /// Kill the keeper, this process group, and every other descendant of this process. Wait at
+    /// most `patience` for their death.
     KillOrphans {
         group: Option<u32>,
         patience: Duration,
@@ -102,7 +105,8 @@ pub(crate) enum Action {
     Transfer,
     /// Stop the node, after the same kind of transfer.
     ShutDown,
-    /// The node has stopped. Exit with its error, or else with this status. `None` if nobody asked it to stop.
+    /// The node has stopped. Exit with its error, or else with this status. `None` if nobody asked
+    /// it to stop.
     Finish(Option<u8>),
     /// Kill every descendant, and exit with this status even if one survives.
     Abort(u8),

@@ -26,10 +26,12 @@
 //! | `Orphaned` | The supervisor kills what the keeper has left behind. The node is inactive, and shows no pid. A keeper that dies in `Idle` leads here too. | 1 s, or 0.1 s if the keeper has already waited for that second |
 //! | `Survived` | The node is also unfit, and has the condition `program_survived`. It repeats the kill every second. | the last process is dead, however long that takes |
 //!
-//! The end of a run takes effect on the return to `Idle`. If CMD has exited by itself or was unhealthy, the node backs off and transfers
-//! leadership, or exits with `--once`. If it was stopped for a transfer, that transfer now continues.
+//! The end of a run takes effect on the return to `Idle`. If CMD has exited by itself or was
+//! unhealthy, the node backs off and transfers leadership, or exits with `--once`. If it was
+//! stopped for a transfer, that transfer now continues.
 //!
-//! Only the keeper learns of CMD's exit, so the time for which the node can show a dead CMD as running depends on it:
+//! Only the keeper learns of CMD's exit, so the time for which the node can show a dead CMD as
+//! running depends on it:
 //!
 //! | when CMD exits | the node is inactive | the status shows no pid |
 //! |---|---|---|
@@ -88,7 +90,8 @@ pub(super) enum Cause {
     Requested,
     /// For a [hold](crate::hold). This node stays the leader.
     Held,
-    /// Voters that the lease needs are stopping, and wait for the child. No other node could run it either.
+    /// Voters that the lease needs are stopping, and wait for the child. No other node could run it
+    /// either.
     MajorityLeaves,
     Unhealthy,
     /// This cuts any other stop short.

@@ -1,12 +1,16 @@
-//! Decides when the child starts and stops: it runs while this member is the active leader, and at no other time.
+//! Decides when the child starts and stops: it runs while this member is the active leader, and at
+//! no other time.
 //!
-//! The supervisor is a state machine like the core. It takes an [`Event`] and returns [`Action`]s, and has no clock, thread, handle or
-//! system call, so that a test can run it through every order of events. The [driver](super::driver) executes the actions.
+//! The supervisor is a state machine like the core. It takes an [`Event`] and returns [`Action`]s,
+//! and has no clock, thread, handle or system call, so that a test can run it through every order
+//! of events. The [driver](super::driver) executes the actions.
 //!
-//! The invariant is that any [`Life`] but `Idle` may have a living process. So only `Idle` starts the child, or lets anybody else do so by
-//! a transfer, a shutdown or the release of waiting voters.
+//! The invariant is that any [`Life`] but `Idle` may have a living process. So only `Idle` starts
+//! the child, or lets anybody else do so by a transfer, a shutdown or the release of waiting
+//! voters.
 //!
-//! This file has the decisions between two runs. [`run`] has those from the start of the child until its last process is dead.
+//! This file has the decisions between two runs. [`run`] has those from the start of the child
+//! until its last process is dead.
 
 mod io;
 mod life;
@@ -30,7 +34,8 @@ use crate::hold::{self, Hold};
 pub(super) use io::{Action, Event, Observation, Settings};
 use life::{Cause, Ending, Life, Run};
 
-/// How long the keeper may take to report the child's exit, in addition to the child's own stop timeout.
+/// How long the keeper may take to report the child's exit, in addition to the child's own stop
+/// timeout.
 const KEEPER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The minimum time between two keeper starts.
@@ -114,7 +119,8 @@ impl Supervisor {
         std::mem::take(&mut self.actions)
     }
 
-    /// When to send [`Event::Timeout`], unless another event comes first. `seen` is that of the latest step.
+    /// When to send [`Event::Timeout`], unless another event comes first. `seen` is that of the
+    /// latest step.
     pub(super) fn deadline(&self, seen: &Observation) -> Option<Instant> {
         // The expiry of a lease causes no event.
         let lease_end = |cause: Option<Cause>| match seen.lease {
@@ -126,8 +132,9 @@ impl Supervisor {
             Life::Idle => {
                 let keeper = (!self.has_keeper).then_some(self.next_keeper);
                 match earliest([seen.may_start, keeper, self.backoff.until()])? {
-                    // The first lease of a term is an event, so no start after an election waits for
-                    // this. But the return of a lapsed lease is none, nor is a successor's return.
+                    // The first lease of a term is an event, so no start after an election waits
+                    // for this. But the return of a lapsed lease is none, nor is a successor's
+                    // return.
                     at if at <= seen.now => Some(seen.now + self.settings.heartbeat_interval),
                     at => Some(at),
                 }
@@ -247,7 +254,8 @@ impl Supervisor {
         (is_restricted && ending.is_failure() && !is_done).then_some(privileges::HINT)
     }
 
-    /// The child may succeed on another host, so this node transfers its leadership, and does not campaign for a while.
+    /// The child may succeed on another host, so this node transfers its leadership, and does not
+    /// campaign for a while.
     fn back_off(&mut self, ending: &Ending, seen: &Observation) {
         let delay = if seen.never_passed {
             self.backoff
@@ -267,7 +275,8 @@ impl Supervisor {
         self.transfer();
     }
 
-    /// Retries the transfer of a leader whose child failed, in case another member has become able to take over.
+    /// Retries the transfer of a leader whose child failed, in case another member has become able
+    /// to take over.
     fn retry_transfer(&mut self, seen: &Observation) {
         let is_idle = matches!(self.life, Life::Idle);
         let is_free = is_idle && self.exit.is_none() && !self.awaits_transfer;
@@ -299,8 +308,8 @@ impl Supervisor {
         })
     }
 
-    /// The first signal stops the child in order. The second kills it, unless that has already failed. The third terminates this process,
-    /// even if the node hangs.
+    /// The first signal stops the child in order. The second kills it, unless that has already
+    /// failed. The third terminates this process, even if the node hangs.
     fn on_signal(&mut self, signal: i32) {
         let killed = u8::try_from(128 + signal).unwrap_or(FAILED);
         match &mut self.exit {

@@ -1,7 +1,8 @@
 //! Takes a run from its start to the death of its last process.
 //!
-//! The keeper does the killing, and the supervisor gives it a deadline. If the keeper misses that, dies, or reports a process that has
-//! outlived its kill, the supervisor inherits the processes and kills them itself.
+//! The keeper does the killing, and the supervisor gives it a deadline. If the keeper misses that,
+//! dies, or reports a process that has outlived its kill, the supervisor inherits the processes and
+//! kills them itself.
 
 use std::time::Duration;
 
@@ -13,11 +14,13 @@ use super::life::{Cause, Ending, Life, Run};
 use super::{Action, Observation, Supervisor};
 use crate::exec::protocol::{End, KILL_TIME, Notice, Order, nanoseconds};
 
-/// The survivors that a keeper reports have had their [`KILL_TIME`]. This is for a health check, which is killed only afterwards.
+/// The survivors that a keeper reports have had their [`KILL_TIME`]. This is for a health check,
+/// which is killed only afterwards.
 const ADOPTION_TIME: Duration = Duration::from_millis(100);
 
 impl Supervisor {
-    /// Stops the child if it must not run any longer, and kills a keeper that has not done so in time.
+    /// Stops the child if it must not run any longer, and kills a keeper that has not done so in
+    /// time.
     pub(super) fn when_kept(&mut self, seen: &Observation) {
         let Some((run, cause)) = self.life.kept() else {
             return;
@@ -47,7 +50,8 @@ impl Supervisor {
 
     fn cause_to_stop(&self, seen: &Observation) -> Option<Cause> {
         let must_stop = seen.permit == Permit::Stop;
-        // After the first signal, the child serves until the node knows whether the other voters are stopping too.
+        // After the first signal, the child serves until the node knows whether the other voters
+        // are stopping too.
         let exits = self.exit.is_some_and(|exit| must_stop || exit.status != 0);
         if seen.is_unhealthy {
             Some(Cause::Unhealthy)
@@ -78,7 +82,8 @@ impl Supervisor {
         });
     }
 
-    /// Load balancers and jobs must not rely on a child that has been signalled, even if the node gets its lease back.
+    /// Load balancers and jobs must not rely on a child that has been signalled, even if the node
+    /// gets its lease back.
     pub(super) fn order_stop(&mut self, order: Order) {
         self.act(Action::SetIdle(true));
         self.act(Action::Order(order));
@@ -93,7 +98,8 @@ impl Supervisor {
         let node = self.settings.node.0;
         let term = run.term.0;
         warn!(event = "lease_lost", node, term);
-        // The keeper gets half of the time. The other half is left for the kernel, in case the supervisor has to kill the keeper.
+        // The keeper gets half of the time. The other half is left for the kernel, in case the
+        // supervisor has to kill the keeper.
         let deadline = seen.now + self.settings.grace + self.settings.time_to_kill / 2;
         let cause = Cause::LeaseLost { was_unhealthy };
         self.life = Life::Stopping {
@@ -116,7 +122,8 @@ impl Supervisor {
             }
             Notice::Survived(end) => {
                 self.adopt_orphans(end, false, seen);
-                // The keeper has killed the child's group, whose id may belong to another process by now.
+                // The keeper has killed the child's group, whose id may belong to another process
+                // by now.
                 self.kill_orphans(None, ADOPTION_TIME);
             }
             Notice::Ended(end) => {
@@ -139,10 +146,12 @@ impl Supervisor {
         }
     }
 
-    /// The kernel kills the process group of a dead keeper's child, but other descendants are reparented to this process.
+    /// The kernel kills the process group of a dead keeper's child, but other descendants are
+    /// reparented to this process.
     pub(super) fn on_keeper_lost(&mut self, seen: &Observation) {
         let group = self.program.pid;
-        // That is not the child's fault, so if this member is still leader, the next keeper restarts it without a backoff.
+        // That is not the child's fault, so if this member is still leader, the next keeper
+        // restarts it without a backoff.
         self.adopt_orphans(End::LeaseOver, true, seen);
         self.kill_orphans(group, KILL_TIME);
     }
@@ -184,7 +193,8 @@ impl Supervisor {
                 error!(event = "program_survived", node, pids, remedy);
                 self.life = Life::Survived(ending);
                 self.act(Action::SetCondition(Condition::ProgramSurvived, true));
-                // As a later leader, this node could neither start the child nor give that leadership up.
+                // As a later leader, this node could neither start the child nor give that
+                // leadership up.
                 self.act(Action::SetFit(false));
             }
             (Life::Survived(ending), Ok(())) => {

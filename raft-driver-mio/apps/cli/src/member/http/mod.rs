@@ -1,4 +1,5 @@
-//! The HTTP server for monitoring and load balancers. Each connection has its own thread, and serves one request.
+//! The HTTP server for monitoring and load balancers. Each connection has its own thread, and
+//! serves one request.
 
 mod routes;
 mod source;
@@ -92,7 +93,8 @@ fn serve(mut stream: &TcpStream, source: &Mutex<Source>) -> io::Result<()> {
     stream.set_write_timeout(left()?)?;
     stream.write_all(&response.bytes())?;
     stream.shutdown(Shutdown::Write)?;
-    // Wait for the client to close. Otherwise, bytes that it is still sending would reset the connection before it has read the response.
+    // Wait for the client to close. Otherwise, bytes that it is still sending would reset the
+    // connection before it has read the response.
     loop {
         stream.set_read_timeout(left()?)?;
         if stream.read(&mut buffer)? == 0 {

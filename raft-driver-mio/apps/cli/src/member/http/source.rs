@@ -1,4 +1,5 @@
-//! Caches the node's status for the HTTP server, so that a flood of requests cannot overload the node, and a hung node cannot block them.
+//! Caches the node's status for the HTTP server, so that a flood of requests cannot overload the
+//! node, and a hung node cannot block them.
 
 use std::sync::Weak;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError};
@@ -7,7 +8,8 @@ use std::time::{Duration, Instant};
 use raft_driver_mio::{Handle, Status};
 use raft_kv::Server;
 
-/// How long a status is cached, so that a flood of requests does not reach the node. No request waits for it.
+/// How long a status is cached, so that a flood of requests does not reach the node. No request
+/// waits for it.
 const MAX_AGE: Duration = Duration::from_millis(50);
 /// How long to wait for the node's response.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(250);

@@ -23,7 +23,8 @@ pub(crate) enum Format {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Style {
     format: Format,
-    /// Whether standard error goes to the systemd journal, which adds the time and reads the level from a prefix.
+    /// Whether standard error goes to the systemd journal, which adds the time and reads the level
+    /// from a prefix.
     journal: bool,
 }
 

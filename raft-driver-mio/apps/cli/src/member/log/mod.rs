@@ -1,7 +1,7 @@
 //! The logger, which writes one line of logfmt or JSON per event to standard error.
 //!
-//! A separate thread writes the lines, so that a blocked reader cannot stall the node. If the queue overflows, lines are dropped, and a
-//! `lines_dropped` event says how many.
+//! A separate thread writes the lines, so that a blocked reader cannot stall the node. If the queue
+//! overflows, lines are dropped, and a `lines_dropped` event says how many.
 
 mod line;
 
@@ -42,7 +42,8 @@ pub(crate) fn start(level: Level, format: Format) -> std::io::Result<Log> {
     Ok(log)
 }
 
-/// Replaces the default hook, in which a thread would hang on a blocked standard error, so that the node neither worked nor exited.
+/// Replaces the default hook, in which a thread would hang on a blocked standard error, so that the
+/// node neither worked nor exited.
 fn report_panic(panic: &PanicHookInfo<'_>) {
     let thread = thread::current();
     let backtrace = Backtrace::capture();
@@ -119,7 +120,8 @@ impl Queue {
                 lines.push(line.end());
             }
             for line in lines {
-                // Use one write per line, so that the output of several processes does not interleave. An error must not stop the node.
+                // Use one write per line, so that the output of several processes does not
+                // interleave. An error must not stop the node.
                 let _ = std::io::stderr().write_all(line.as_bytes());
             }
         }

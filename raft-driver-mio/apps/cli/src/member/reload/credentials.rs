@@ -1,8 +1,9 @@
 //! Finds the originals of systemd credentials.
 //!
-//! `LoadCredential=` copies a file once, when the service starts, so reading the copy again never shows a change. systemd does not say
-//! where a copy came from. A file counts as its original if it has the same name in the unit's `ConfigurationDirectory=`, and had the same
-//! content at the start.
+//! `LoadCredential=` copies a file once, when the service starts, so reading the copy again never
+//! shows a change. systemd does not say where a copy came from. A file counts as its original if it
+//! has the same name in the unit's `ConfigurationDirectory=`, and had the same content at the
+//! start.
 
 use std::collections::BTreeMap;
 use std::env::{split_paths, var_os};

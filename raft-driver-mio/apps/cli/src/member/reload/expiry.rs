@@ -1,4 +1,5 @@
-//! Warns before the store's certificate expires, and keeps one that clients would reject from replacing it.
+//! Warns before the store's certificate expires, and keeps one that clients would reject from
+//! replacing it.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -106,7 +107,8 @@ impl fmt::Display for Unusable {
     }
 }
 
-/// Checks the dates of the certificates that `new` adds. One that is already in use makes nothing worse, and must not block a renewal.
+/// Checks the dates of the certificates that `new` adds. One that is already in use makes nothing
+/// worse, and must not block a renewal.
 pub(super) fn check_renewal(old: &Access, new: &Access, now: SystemTime) -> Result<(), Unusable> {
     for (number, (certificate, validity)) in (1..).zip(new.chain().iter().zip(new.validity())) {
         match validity {
@@ -124,7 +126,8 @@ pub(super) fn check_renewal(old: &Access, new: &Access, now: SystemTime) -> Resu
 }
 
 pub(super) fn date(time: SystemTime) -> String {
-    // A certificate that never expires has the last second of the year 9999, which is beyond jiff's timestamps.
+    // A certificate that never expires has the last second of the year 9999, which is beyond jiff's
+    // timestamps.
     let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     let epoch = jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0);
     format!("{:.0}Z", epoch.saturating_add(since_epoch))

@@ -1,7 +1,9 @@
-//! Reloads the secrets when their files change, and the secrets and addresses on `raft reload` or SIGHUP.
+//! Reloads the secrets when their files change, and the secrets and addresses on `raft reload` or
+//! SIGHUP.
 //!
-//! A report names only what differs from the values that were in use. A requested reload reads everything before it applies anything, so
-//! an invalid file changes nothing. Without a request, each secret is on its own, so that a bad certificate cannot hold up a key rotation.
+//! A report names only what differs from the values that were in use. A requested reload reads
+//! everything before it applies anything, so an invalid file changes nothing. Without a request,
+//! each secret is on its own, so that a bad certificate cannot hold up a key rotation.
 
 mod credentials;
 mod expiry;
@@ -37,7 +39,8 @@ use writers::Writers;
 
 pub(super) use secret::Values;
 
-/// How often the files are read. Notifications alone would miss network file systems, and links further up the path.
+/// How often the files are read. Notifications alone would miss network file systems, and links
+/// further up the path.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a reload may change, as it is now in use.
@@ -76,7 +79,8 @@ impl Reloader {
         })
     }
 
-    /// Watches the files and serves `raft reload` until the node stops. Returns the task for SIGHUP.
+    /// Watches the files and serves `raft reload` until the node stops. Returns the task for
+    /// SIGHUP.
     pub(super) fn start(self) -> io::Result<Task> {
         self.describe();
         crate::input::file::refuse_new_pipes();

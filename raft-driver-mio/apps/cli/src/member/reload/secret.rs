@@ -86,10 +86,12 @@ impl Files {
             .collect()
     }
 
-    /// A bind mount of a single file keeps showing that file after an editor or `mv` has replaced it.
+    /// A bind mount of a single file keeps showing that file after an editor or `mv` has replaced
+    /// it.
     fn stale_mount(&self) -> Option<String> {
         let is_deleted = |path: &&PathBuf| {
-            // `canonicalize` fails for a deleted file behind /dev/fd, such as a here-document, which nobody expects to change.
+            // `canonicalize` fails for a deleted file behind /dev/fd, such as a here-document,
+            // which nobody expects to change.
             path.metadata()
                 .is_ok_and(|metadata| metadata.is_file() && metadata.nlink() == 0)
                 && path.canonicalize().is_ok()
@@ -200,7 +202,8 @@ impl Secret {
         Ok(new)
     }
 
-    /// [Reads](Secret::read) each state of the files once, when it has settled and no process is writing them.
+    /// [Reads](Secret::read) each state of the files once, when it has settled and no process is
+    /// writing them.
     pub(super) fn poll(
         &mut self,
         (now, wall_clock): (Duration, SystemTime),

@@ -1,7 +1,8 @@
 //! Decides when changed files are complete. It uses no clock and no file.
 //!
-//! Parsing cannot tell, because half a secret is often a valid one: the first of two keys, the start of a password, a chain without its
-//! intermediate certificate. So a change is applied only if the files have stopped changing, and no process is still writing them.
+//! Parsing cannot tell, because half a secret is often a valid one: the first of two keys, the
+//! start of a password, a chain without its intermediate certificate. So a change is applied only
+//! if the files have stopped changing, and no process is still writing them.
 
 use std::time::Duration;
 
@@ -56,7 +57,8 @@ mod tests {
         }
     }
 
-    /// Polls once a second. Each word is one second, with one letter for the content of each file. Returns the seconds of the reports.
+    /// Polls once a second. Each word is one second, with one letter for the content of each file.
+    /// Returns the seconds of the reports.
     fn reports(history: &str) -> Vec<u64> {
         let mut settle = Settle::default();
         let settled = (0..).zip(history.split(' ')).filter(|(second, word)| {

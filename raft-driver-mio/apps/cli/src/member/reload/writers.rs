@@ -1,8 +1,9 @@
-//! Tells whether a process has written to a file and not closed it yet. A writer that stalls, such as `ssh host cat key > key`, leaves a
-//! file that is both stable and incomplete.
+//! Tells whether a process has written to a file and not closed it yet. A writer that stalls, such
+//! as `ssh host cat key > key`, leaves a file that is both stable and incomplete.
 //!
-//! This needs inotify, and sees only processes on the same host. Writes from before a file was watched show only in `/proc`, which hides
-//! the processes of other users and containers. Where both fail, no file counts as being written.
+//! This needs inotify, and sees only processes on the same host. Writes from before a file was
+//! watched show only in `/proc`, which hides the processes of other users and containers. Where
+//! both fail, no file counts as being written.
 
 #[cfg(target_os = "linux")]
 pub(super) use linux::Writers;
@@ -35,7 +36,8 @@ mod linux {
     pub(in super::super) struct Writers {
         /// Created on demand, because each user has few of them.
         inotify: Option<OwnedFd>,
-        /// Only a watch on the file sees writes through another mount. Only one on the directory sees the first writes to a new file.
+        /// Only a watch on the file sees writes through another mount. Only one on the directory
+        /// sees the first writes to a new file.
         watches: BTreeMap<PathBuf, Vec<Watch>>,
         open: BTreeSet<Watch>,
     }
@@ -107,7 +109,8 @@ mod linux {
     fn has_writer(target: &Path) -> bool {
         let list = |directory: PathBuf| directory.read_dir().into_iter().flatten().flatten();
         let mut descriptors = list("/proc".into()).flat_map(|entry| list(entry.path().join("fd")));
-        // The mode of such a link is that with which the file was opened. Following it could hang on an unrelated file system.
+        // The mode of such a link is that with which the file was opened. Following it could hang
+        // on an unrelated file system.
         descriptors.any(|link| {
             link.path().read_link().is_ok_and(|path| path == target)
                 && link

@@ -233,7 +233,8 @@ fn a_reload_reports_exactly_what_changed() {
     let same = "nothing changed: the node was up to date\nkeys: encrypts with 1, accepts 1\nkey fingerprints: 1=4a3c77c9\n";
     assert_eq!(reload(&hosts), (Some(0), same.to_owned()));
 
-    // The password changes only in a reload that succeeds. While its file is open, it does not change by itself.
+    // The password changes only in a reload that succeeds. While its file is open, it does not
+    // change by itself.
     let mut password = File::create(hosts.path("password")).expect("a file");
     password.write_all(b"second").expect("written");
     hosts.write_secret("key", "1:short\n");

@@ -17,7 +17,8 @@ fn read(hosts: &Hosts, name: &str) -> String {
     fs::read_to_string(hosts.path(name)).expect("a file")
 }
 
-/// Creates root.crt, which signs middle.crt for 5 days, which signs own.crt for 90. Returns the last two.
+/// Creates root.crt, which signs middle.crt for 5 days, which signs own.crt for 90. Returns the
+/// last two.
 fn issue(hosts: &Hosts) -> [String; 2] {
     for (name, options) in [
         ("root", "-days 90"),
@@ -192,7 +193,8 @@ fn a_node_serves_a_whole_chain_warns_of_its_expiry_and_follows_a_renewal() {
     assert_eq!(exported_expiry(&hosts), expiry(&hosts, "own.crt"));
 }
 
-/// Creates NAME.crt for own.key. It is valid between these times, and has an extension that rustls does not know.
+/// Creates NAME.crt for own.key. It is valid between these times, and has an extension that rustls
+/// does not know.
 fn issue_between(hosts: &Hosts, name: &str, times: [SystemTime; 2]) -> String {
     let dates = times.map(|time| {
         let time = Timestamp::try_from(time).expect("a date");

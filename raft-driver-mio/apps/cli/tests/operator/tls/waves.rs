@@ -1,4 +1,5 @@
-//! Many clients connect at once. The node is suspended meanwhile, so that it finds all their handshakes waiting.
+//! Many clients connect at once. The node is suspended meanwhile, so that it finds all their
+//! handshakes waiting.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};

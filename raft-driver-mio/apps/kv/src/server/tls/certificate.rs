@@ -1,5 +1,5 @@
-//! Reads the store's certificate chain and its key. A chain is read completely or refused: with a certificate missing, the server would
-//! start without a complaint, and no client would trust it.
+//! Reads the store's certificate chain and its key. A chain is read completely or refused: with a
+//! certificate missing, the server would start without a complaint, and no client would trust it.
 
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use zeroize::Zeroizing;
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const END: &str = "-----END CERTIFICATE-----";
 
-/// The DER encodings of the object identifiers that say why ring rejects a key. The first one that occurs in the key applies.
+/// The DER encodings of the object identifiers that say why ring rejects a key. The first one that
+/// occurs in the key applies.
 #[rustfmt::skip]
 const KEY_PROBLEMS: [(&[u8], &str); 7] = [
     (b"\x06\x05\x2b\x81\x04\x00\x23", "uses the curve P-521, which is not supported"),
@@ -71,11 +72,13 @@ impl Certificate {
     }
 }
 
-/// Reads the first key that is not commented out. The parser's error is dropped, because it may quote the key.
+/// Reads the first key that is not commented out. The parser's error is dropped, because it may
+/// quote the key.
 fn read_key(pem: &str) -> Option<PrivateKeyDer<'static>> {
     let mut uncommented = Zeroizing::new(String::with_capacity(pem.len()));
     uncommented.extend(lines(pem));
-    // The marker is on the line of a comment if `cat` has joined a file that lacks the final line break.
+    // The marker is on the line of a comment if `cat` has joined a file that lacks the final line
+    // break.
     [&uncommented, pem].into_iter().find_map(|pem: &str| {
         let pem = Zeroizing::new(pem.replace("-----BEGIN ", "\n-----BEGIN "));
         PrivateKeyDer::from_pem_slice(pem.as_bytes()).ok()
@@ -102,7 +105,8 @@ fn lines(pem: &str) -> impl Iterator<Item = &str> {
         .filter(|line| !line.trim_start().starts_with('#'))
 }
 
-/// A section such as `TRUSTED CERTIFICATE` cannot be sent to clients, and skipping it would leave a gap in the chain.
+/// A section such as `TRUSTED CERTIFICATE` cannot be sent to clients, and skipping it would leave a
+/// gap in the chain.
 fn reject_other_formats(chain: &str) -> Result<(), String> {
     let sections = lines(chain).flat_map(|line| line.split("-----BEGIN ").skip(1));
     let mut labels = sections.filter_map(|section| section.split('-').next());
@@ -118,8 +122,8 @@ fn reject_other_formats(chain: &str) -> Result<(), String> {
 pub(in crate::server) fn read_certificates(
     pem: &str,
 ) -> Result<Vec<CertificateDer<'static>>, String> {
-    // The parser silently skips a section whose marker does not begin a line. That happens when `cat` joins files that have a byte order
-    // mark or lack the final line break.
+    // The parser silently skips a section whose marker does not begin a line. That happens when
+    // `cat` joins files that have a byte order mark or lack the final line break.
     let pem = String::from_iter(lines(pem)).replace(BEGIN, &format!("\n{BEGIN}"));
     let pem = pem.replace(END, &format!("\n{END}\n"));
     let corrupt = |number: usize| {

@@ -1,7 +1,8 @@
 //! Limits the time that each iteration of the event loop spends on TLS handshakes.
 //!
-//! A handshake costs a signature, which takes up to 10 ms with RSA. After a failover, thousands of clients connect at once. If all their
-//! handshakes ran first, a connected client would wait for longer than its locks last.
+//! A handshake costs a signature, which takes up to 10 ms with RSA. After a failover, thousands of
+//! clients connect at once. If all their handshakes ran first, a connected client would wait for
+//! longer than its locks last.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,13 +10,15 @@ use std::time::Duration;
 /// No further handshake starts in an iteration once this much time has been spent on them.
 const HANDSHAKE_TIME_SLICE: Duration = Duration::from_millis(2);
 
-/// How many deferred handshakes are retried in one iteration. With a fast key, about this many fit into the time slice.
+/// How many deferred handshakes are retried in one iteration. With a fast key, about this many fit
+/// into the time slice.
 const RETRIES_PER_ITERATION: usize = 16;
 
 #[derive(Default)]
 pub(in crate::server) struct Pacing {
     spent: Duration,
-    /// The clients whose handshakes wait for a later iteration. These are open connections, so the connection limit bounds them.
+    /// The clients whose handshakes wait for a later iteration. These are open connections, so the
+    /// connection limit bounds them.
     deferred: BTreeSet<usize>,
 }
 
@@ -41,8 +44,8 @@ impl Pacing {
         !self.deferred.is_empty()
     }
 
-    /// Begins an iteration, and returns the clients to retry. The newest go first: under overload, the oldest are about to time out, and
-    /// serving those would complete no connection at all.
+    /// Begins an iteration, and returns the clients to retry. The newest go first: under overload,
+    /// the oldest are about to time out, and serving those would complete no connection at all.
     pub(in crate::server) fn begin_iteration(&mut self) -> Vec<usize> {
         self.spent = Duration::ZERO;
         let newest = std::iter::from_fn(|| self.deferred.pop_last());

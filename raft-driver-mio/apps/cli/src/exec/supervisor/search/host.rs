@@ -1,10 +1,12 @@
-//! A model of the keeper, of its connection, and of the processes that it starts. Times are in seconds.
+//! A model of the keeper, of its connection, and of the processes that it starts. Times are in
+//! seconds.
 
 use std::collections::VecDeque;
 
 use crate::exec::protocol::{End, KILL_TIME, Notice, Order};
 
-/// After this time, lease extensions have filled the connection of a keeper that does not read them, which closes it.
+/// After this time, lease extensions have filled the connection of a keeper that does not read
+/// them, which closes it.
 pub(super) const LINK_FULL: u64 = 4;
 
 /// The status of a program that exits by itself. After the stop signal it is 0.

@@ -142,7 +142,8 @@ fn can_kill(world: &World) -> bool {
     world.host.has(Process::Alive) || world.host.has(Process::Hung)
 }
 
-/// A survivor is the only reason for a wait without a deadline. It is reported, and its death is noticed, within the limits above.
+/// A survivor is the only reason for a wait without a deadline. It is reported, and its death is
+/// noticed, within the limits above.
 fn is_unhindered(world: &World) -> bool {
     !world.host.has(Process::Survivor) && !world.node.reports_survivor
 }
@@ -155,7 +156,8 @@ fn has_fault(world: &World) -> bool {
         || world.node.voters != Voters::Stay
 }
 
-/// The program runs, or would if the node were elected. No work may be pending, or a program that is restarted for ever would count.
+/// The program runs, or would if the node were elected. No work may be pending, or a program that
+/// is restarted for ever would count.
 fn has_recovered(world: &World) -> bool {
     let is_ready = if world.node.leads() {
         world.node.is_active() && world.host.main != Process::Dead

@@ -1,11 +1,14 @@
-//! Runs the supervisor through every order of events, against models of the [`node`] and of the keeper on its [`host`].
+//! Runs the supervisor through every order of events, against models of the [`node`] and of the
+//! keeper on its [`host`].
 //!
-//! The search visits every state of the [`world`] that the [`moves`] reach with a limited number of faults, and checks each action on the
-//! way. It then finds the longest path through the states of each of the [`limits`]. A cycle among them is a wait without an end.
+//! The search visits every state of the [`world`] that the [`moves`] reach with a limited number of
+//! faults, and checks each action on the way. It then finds the longest path through the states of
+//! each of the [`limits`]. A cycle among them is a wait without an end.
 //!
-//! It runs with and without `--once` and `--grace`, and injects each of 23 faults and requests at every point. Among them are a lost lease,
-//! a process that hangs, leaves its group or cannot be killed, a keeper or a supervisor that is suspended or killed, signals, a pause, a
-//! restore and a transfer. A fault may end at any time, or never. A failure prints the steps that lead to it.
+//! It runs with and without `--once` and `--grace`, and injects each of 23 faults and requests at
+//! every point. Among them are a lost lease, a process that hangs, leaves its group or cannot be
+//! killed, a keeper or a supervisor that is suspended or killed, signals, a pause, a restore and a
+//! transfer. A fault may end at any time, or never. A failure prints the steps that lead to it.
 //!
 //! With two faults in one history there are 86,000 states, and with three 1,048,000:
 //!
@@ -13,8 +16,8 @@
 //! cargo test -p raft-cli --bin raft exec::supervisor -- --nocapture
 //! ```
 //!
-//! The clock of the models advances in seconds, and only when no part has work to do, so a slow part appears as one that is suspended and
-//! resumes. They assume that SIGKILL terminates a keeper.
+//! The clock of the models advances in seconds, and only when no part has work to do, so a slow
+//! part appears as one that is suspended and resumes. They assume that SIGKILL terminates a keeper.
 
 mod host;
 mod limits;
@@ -84,7 +87,8 @@ struct Graph {
 }
 
 impl Graph {
-    /// Visits the states in the order of the faults that they need, so that an example has as few as possible.
+    /// Visits the states in the order of the faults that they need, so that an example has as few
+    /// as possible.
     fn explore(&mut self, start: World, faults: usize) {
         let mut layer = Vec::new();
         self.add(start, None, &mut layer);
@@ -187,7 +191,8 @@ impl Graph {
         self.failures.insert(situation, text);
     }
 
-    /// For how many seconds the situation can last from this state on, and the first move of that path.
+    /// For how many seconds the situation can last from this state on, and the first move of that
+    /// path.
     fn longest(
         &self,
         limit: usize,

@@ -74,7 +74,8 @@ pub(super) const REPAIRS: &[Move] = &[
     }),
 ];
 
-/// Failures, and the requests of an operator. They may come at any time, and the search limits their number.
+/// Failures, and the requests of an operator. They may come at any time, and the search limits
+/// their number.
 #[rustfmt::skip]
 pub(super) const FAULTS: &[Move] = &[
     on("the lease expires", |world| world.node.has_lease, World::expire_lease),

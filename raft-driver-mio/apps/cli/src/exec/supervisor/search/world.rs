@@ -1,4 +1,5 @@
-//! The real supervisor between the models. This takes the place of the driver, and checks each action against the true state.
+//! The real supervisor between the models. This takes the place of the driver, and checks each
+//! action against the true state.
 
 use std::hash::{Hash, Hasher};
 use std::mem::discriminant;
@@ -292,7 +293,8 @@ impl World {
         self.node.phase = phase;
     }
 
-    /// A lease can expire between any two moves, although the clock stands still. So a deadline at its end passes with it.
+    /// A lease can expire between any two moves, although the clock stands still. So a deadline at
+    /// its end passes with it.
     pub(super) fn expire_lease(&mut self) {
         self.node.has_lease = false;
         self.host.has_lapsed = true;
@@ -362,8 +364,9 @@ impl World {
     }
 }
 
-/// Times and terms count relative to the present ones, which keeps the number of states finite. What the supervisor only logs or publishes
-/// is left out, and so is the length of its next backoff.
+/// Times and terms count relative to the present ones, which keeps the number of states finite.
+/// What the supervisor only logs or publishes is left out, and so is the length of its next
+/// backoff.
 impl Hash for World {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         if self.is_killed {

@@ -52,7 +52,8 @@ impl Arbitrary for Step {
     }
 }
 
-/// The rule: a file is read once, when it is closed and has stayed the same for two seconds. Only a valid one changes the password.
+/// The rule: a file is read once, when it is closed and has stayed the same for two seconds. Only a
+/// valid one changes the password.
 #[derive(Default)]
 struct Model {
     in_file: Option<String>,
@@ -114,7 +115,8 @@ fn follows_the_model(steps: Vec<Step>) {
     let mut seen = (String::new(), false);
     writers.is_writing(&editor.path);
     for (number, step) in steps.into_iter().enumerate() {
-        // Each text differs from all earlier ones, because the ctime is too coarse to show every rewrite.
+        // Each text differs from all earlier ones, because the ctime is too coarse to show every
+        // rewrite.
         let text = format!(
             "{}{}{}",
             step.password.unwrap_or(""),
