@@ -1,5 +1,6 @@
 //! A node is small, and handles heartbeats and entries without allocating memory.
 
+use std::assert_matches;
 use std::mem::size_of_val;
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ fn a_follower_responds_to_heartbeats_without_an_allocation() {
         let from = NodeId(1);
         let message = heartbeat(1, round);
         follower.step_into(Event::Receive { from, message }, actions);
-        assert!(matches!(actions.last(), Some(Action::Send { .. })));
+        assert_matches!(actions.last(), Some(Action::Send { .. }));
     });
     assert_eq!(counted, 0);
 }

@@ -185,6 +185,8 @@ fn nanos(duration: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use getrandom::SysRng;
     use raft_core::{Event, HardState, LogPosition, Options, Raft};
     use rand_core::UnwrapErr;
@@ -283,16 +285,16 @@ mod tests {
         for _ in 0..4 {
             trace.push(What::Synced {}, None);
         }
-        assert!(matches!(
+        assert_matches!(
             waiting.recv(),
             Ok(Record {
                 what: What::Synced {},
                 ..
             })
-        ));
+        );
         trace.push(What::Synced {}, None);
         let next = waiting.recv().expect("a record");
-        assert!(matches!(next.what, What::Dropped { count: 3 }));
+        assert_matches!(next.what, What::Dropped { count: 3 });
         drop(done);
     }
 }

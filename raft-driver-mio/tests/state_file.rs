@@ -1,5 +1,6 @@
 //! Durable state on a real file system.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -195,13 +196,13 @@ fn state_is_created_once() {
     let directory = directory();
     let before = contents(directory.path());
     let error = create(directory.path(), me()).unwrap_err();
-    assert!(matches!(error, StoreError::Exists { .. }), "{error:?}");
+    assert_matches!(error, StoreError::Exists { .. }, "{error:?}");
     assert!(error.to_string().contains("Start::Found"), "{error}");
     assert_eq!(contents(directory.path()), before);
     // The same for a file that is no state.
     fs::write(state_file(&directory), "something else").unwrap();
     let error = create(directory.path(), me()).unwrap_err();
-    assert!(matches!(error, StoreError::Exists { .. }), "{error:?}");
+    assert_matches!(error, StoreError::Exists { .. }, "{error:?}");
     assert_eq!(fs::read(state_file(&directory)).unwrap(), b"something else");
 }
 
@@ -209,7 +210,7 @@ fn state_is_created_once() {
 fn a_start_without_state_creates_none() {
     let parent = tempfile::tempdir().unwrap();
     let error = refused(parent.path(), CLUSTER, ME);
-    assert!(matches!(error, StoreError::Absent { .. }), "{error:?}");
+    assert_matches!(error, StoreError::Absent { .. }, "{error:?}");
     for call in ["Start::Found", "Start::Join", "Handle::replace_member"] {
         assert!(error.to_string().contains(call), "{error}");
     }
@@ -218,7 +219,7 @@ fn a_start_without_state_creates_none() {
     assert_eq!(format!("{:?}", StartError::Store(error)), text);
     let nowhere = parent.path().join("nowhere");
     let error = open(&nowhere, me()).unwrap_err();
-    assert!(matches!(error, StoreError::Absent { .. }), "{error:?}");
+    assert_matches!(error, StoreError::Absent { .. }, "{error:?}");
     assert!(!nowhere.exists());
 }
 
@@ -228,12 +229,12 @@ fn only_one_process_can_open_the_state() {
     let (mut store, _) = open(directory.path(), me()).unwrap();
     for _ in 0..2 {
         let error = refused(directory.path(), CLUSTER, ME);
-        assert!(matches!(error, StoreError::Locked { .. }), "{error:?}");
+        assert_matches!(error, StoreError::Locked { .. }, "{error:?}");
         // The lock must hold although `state` is a new file.
         store.persist(&state(9)).unwrap();
     }
     let error = create(directory.path(), me()).unwrap_err();
-    assert!(matches!(error, StoreError::Locked { .. }), "{error:?}");
+    assert_matches!(error, StoreError::Locked { .. }, "{error:?}");
     drop(store);
     open(directory.path(), me()).unwrap();
 }
@@ -242,15 +243,9 @@ fn only_one_process_can_open_the_state() {
 fn the_state_of_another_cluster_or_node_is_refused() {
     let directory = directory();
     let error = refused(directory.path(), "other", ME);
-    assert!(
-        matches!(&error, StoreError::OtherCluster(_, found, _) if found == CLUSTER),
-        "{error:?}"
-    );
+    assert_matches!(&error, StoreError::OtherCluster(_, found, _) if found == CLUSTER, "{error:?}");
     let error = refused(directory.path(), CLUSTER, NodeId(4));
-    assert!(
-        matches!(error, StoreError::OtherNode(_, ME, _)),
-        "{error:?}"
-    );
+    assert_matches!(error, StoreError::OtherNode(_, ME, _), "{error:?}");
 }
 
 #[test]
@@ -262,7 +257,7 @@ fn newer_state_is_refused() {
     )
     .unwrap();
     let error = refused(directory.path(), CLUSTER, ME);
-    assert!(matches!(error, StoreError::Version(_, 5)), "{error:?}");
+    assert_matches!(error, StoreError::Version(_, 5), "{error:?}");
 }
 
 #[test]
@@ -271,10 +266,7 @@ fn an_implausible_term_is_refused() {
     let path = state_file(&directory);
     fs::write(&path, state_file_of(3, &fields(MAX_TERM.0 + 1, 1, 2, 0))).unwrap();
     let error = refused(directory.path(), CLUSTER, ME);
-    assert!(
-        matches!(error, StoreError::ImplausibleTerm { .. }),
-        "{error:?}"
-    );
+    assert_matches!(error, StoreError::ImplausibleTerm { .. }, "{error:?}");
     fs::write(&path, state_file_of(3, &fields(MAX_TERM.0, 1, 2, 0))).unwrap();
     open(directory.path(), me()).unwrap();
 }
@@ -286,10 +278,7 @@ fn a_truncated_file_is_refused() {
     for length in 0..whole.len() {
         fs::write(state_file(&directory), &whole[..length]).unwrap();
         let error = refused(directory.path(), CLUSTER, ME);
-        assert!(
-            matches!(error, StoreError::Truncated { .. }),
-            "{length}: {error:?}"
-        );
+        assert_matches!(error, StoreError::Truncated { .. }, "{length}: {error:?}");
     }
 }
 
@@ -303,11 +292,9 @@ fn a_file_with_a_flipped_bit_is_refused() {
         fs::write(state_file(&directory), &flipped).unwrap();
         let error = refused(directory.path(), CLUSTER, ME);
         // A flipped bit in the length makes the file look cut.
-        assert!(
-            matches!(
-                error,
-                StoreError::Damaged { .. } | StoreError::Truncated { .. }
-            ),
+        assert_matches!(
+            error,
+            StoreError::Damaged { .. } | StoreError::Truncated { .. },
             "{bit}: {error:?}"
         );
     }
@@ -327,10 +314,7 @@ fn impossible_fields_with_a_valid_checksum_are_refused() {
     for fields in all {
         fs::write(state_file(&directory), state_file_of(3, &fields)).unwrap();
         let error = refused(directory.path(), CLUSTER, ME);
-        assert!(
-            matches!(error, StoreError::Damaged { .. }),
-            "{fields:?}: {error:?}"
-        );
+        assert_matches!(error, StoreError::Damaged { .. }, "{fields:?}: {error:?}");
     }
 }
 
@@ -342,7 +326,7 @@ fn a_file_that_is_far_too_long_is_refused() {
     long.resize(1 << 20, 0);
     fs::write(&path, long).unwrap();
     let error = refused(directory.path(), CLUSTER, ME);
-    assert!(matches!(error, StoreError::Damaged { .. }), "{error:?}");
+    assert_matches!(error, StoreError::Damaged { .. }, "{error:?}");
 }
 
 /// To open a FIFO would block for ever. With a link to a missing file, `--init` says that there is
@@ -367,7 +351,7 @@ fn special_files_in_place_of_the_state_or_the_lock_are_refused() {
             make();
             for start in [open, create] {
                 let error = start(directory.path(), me()).unwrap_err();
-                assert!(matches!(error, StoreError::NotAFile { .. }), "{error:?}");
+                assert_matches!(error, StoreError::NotAFile { .. }, "{error:?}");
                 assert!(!error.to_string().contains("Start::Found"), "{error}");
             }
         }
@@ -380,7 +364,7 @@ fn a_node_keeps_its_voters_until_they_are_replaced() {
     let other = || of(CLUSTER, ME, &[ME, NodeId(2), NodeId(4)]);
     let before = contents(directory.path());
     let error = open(directory.path(), other()).unwrap_err();
-    assert!(matches!(error, StoreError::OtherVoters { .. }), "{error:?}");
+    assert_matches!(error, StoreError::OtherVoters { .. }, "{error:?}");
     assert!(
         error.to_string().contains("Start::ReplaceVoters"),
         "{error}"
@@ -401,9 +385,9 @@ fn a_node_keeps_its_voters_until_they_are_replaced() {
     drop(store);
     // The option is for one start. In a service file it would accept any later list.
     let error = replace_voters(directory.path(), other()).unwrap_err();
-    assert!(matches!(error, StoreError::SameVoters { .. }), "{error:?}");
+    assert_matches!(error, StoreError::SameVoters { .. }, "{error:?}");
     let error = open(directory.path(), me()).unwrap_err();
-    assert!(matches!(error, StoreError::OtherVoters { .. }), "{error:?}");
+    assert_matches!(error, StoreError::OtherVoters { .. }, "{error:?}");
 }
 
 #[test]
@@ -416,7 +400,7 @@ fn state_without_voters_takes_those_of_its_next_start() {
     drop(store);
     let other = of(CLUSTER, ME, &[ME]);
     let error = open(directory.path(), other).unwrap_err();
-    assert!(matches!(error, StoreError::OtherVoters { .. }), "{error:?}");
+    assert_matches!(error, StoreError::OtherVoters { .. }, "{error:?}");
 }
 
 #[test]
@@ -459,7 +443,7 @@ fn the_name_of_a_cluster_may_have_255_bytes_and_no_more() {
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("state");
     let error = create(&directory, named(&"x".repeat(256))).unwrap_err();
-    assert!(matches!(error, StoreError::ClusterName(256)));
+    assert_matches!(error, StoreError::ClusterName(256));
     for name in ["", &"x".repeat(255)] {
         let directory = parent.path().join(format!("{}", name.len()));
         drop(create(&directory, named(name)).unwrap());

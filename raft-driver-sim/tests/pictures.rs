@@ -1,5 +1,6 @@
 //! Tests of timelines and of the pictures in the documentation.
 
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
@@ -224,7 +225,7 @@ fn the_scenarios_of_bad_networks_behave_as_described() {
     const S: u64 = 1_000_000_000;
     let led = |name, t| leads_at(&timeline(name).0, t);
     assert_eq!(led("bridge", 6 * S - 1), Some(2));
-    assert!(matches!(led("chain", 6 * S - 1), Some(1..=3)));
+    assert_matches!(led("chain", 6 * S - 1), Some(1..=3));
     for (name, before, after) in [
         ("mute-leader", 2 * S, 4 * S),
         ("one-way-cut", S, 4 * S),

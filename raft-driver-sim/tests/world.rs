@@ -1,5 +1,6 @@
 //! The guarantees of a simulated world.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use raft_core::config::Protocol;
@@ -156,8 +157,9 @@ fn a_driver_that_does_not_postpone_elections_breaks_leases() {
         world.run_for(20 * S).err()
     });
     let invariant = found.map(|violation| violation.invariant);
-    assert!(
-        matches!(invariant, Some(Invariant::Stickiness | Invariant::OneLease)),
+    assert_matches!(
+        invariant,
+        Some(Invariant::Stickiness | Invariant::OneLease),
         "{invariant:?}"
     );
 }

@@ -1,5 +1,7 @@
 //! Steps the model beside a node, and compares the two.
 
+use std::assert_matches;
+
 use raft_core::log::{Append, LogAction};
 use raft_core::state::Role;
 use raft_core::{Action, Actions, Event, NodeId, Options, Report, Timer, TransitionReason};
@@ -143,7 +145,7 @@ impl Pair {
     pub(super) fn check_repeated(&self, sent: &[(Id, Rpc)]) {
         for (to, rpc) in sent {
             let current = self.model.current_term;
-            assert!(matches!(rpc, Rpc::RequestVote { term, .. } if *term == current));
+            assert_matches!(rpc, Rpc::RequestVote { term, .. } if *term == current);
             assert!(self.model.is == Is::Candidate && !self.model.votes.contains(to));
         }
     }

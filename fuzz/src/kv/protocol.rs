@@ -1,5 +1,7 @@
 //! The parser of the Redis protocol: any bytes, in packets of any size.
 
+use std::assert_matches;
+
 use raft_kv::{Limits, Next, Now};
 use raft_replica::{CommandError, Refusal};
 
@@ -33,7 +35,7 @@ pub fn check(bytes: &[u8]) {
         if bytes.len() <= limits.value {
             assert_eq!(echo, Response::Text(bytes.to_vec()))
         } else {
-            assert!(matches!(echo, Response::Error(_)), "{echo:?}")
+            assert_matches!(echo, Response::Error(_), "{echo:?}")
         }
     }
 }

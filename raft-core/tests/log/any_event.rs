@@ -1,6 +1,7 @@
 //! A step accepts any event with any field values. The fuzz target `node` tests this more
 //! thoroughly.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use raft_core::log::{Change, LogError, StoredLog};
@@ -106,5 +107,5 @@ fn a_membership_change_after_the_last_index_is_refused() {
         reports(&leader.step(event))
     };
     assert_eq!(add(2), []);
-    assert!(matches!(add(3)[..], [Report::ChangeRefused { .. }]));
+    assert_matches!(add(3)[..], [Report::ChangeRefused { .. }]);
 }

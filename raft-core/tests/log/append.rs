@@ -1,5 +1,7 @@
 //! What a follower writes and acknowledges: Figure 2, AppendEntries, receiver.
 
+use std::assert_matches;
+
 use raft_core::log::LogAction;
 use raft_core::message::{Heartbeat, Round};
 use raft_core::report::DropReason;
@@ -120,7 +122,7 @@ fn a_candidate_keeps_its_log() {
     replicas.follow(entries(1, at(0, 0), 1, 3));
     replicas.win(2);
     replicas.follow(probe(5, at(1, 1)));
-    assert!(matches!(replicas.raft(2).state().role(), Role::Follower(_)));
+    assert_matches!(replicas.raft(2).state().role(), Role::Follower(_));
     assert_eq!(replicas.last(2), 4);
 }
 
@@ -143,7 +145,7 @@ fn entries_of_a_new_round_postpone_the_election() {
     replicas.follow(probe(1, at(0, 0)));
     replicas.fire(2, Timer::Election);
     let old = replicas.follow(entries(1, at(0, 0), 1, 1));
-    assert!(matches!(log_actions(&old)[..], [LogAction::Append(_)]));
+    assert_matches!(log_actions(&old)[..], [LogAction::Append(_)]);
     assert!(!replicas.raft(2).state().in_part_one());
     let mut request = entries(1, at(1, 1), 1, 1);
     request.round.0 = 2;

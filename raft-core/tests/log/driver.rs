@@ -1,6 +1,7 @@
 //! The order in which a driver executes actions while its disk is slow, and reads without an entry
 //! in the log.
 
+use core::assert_matches;
 use core::time::Duration;
 
 use raft_core::engine::{Engine, LeadershipLost, MemoryLog, Next};
@@ -137,10 +138,7 @@ pub(super) fn commits(actions: &[Action]) -> bool {
 #[test]
 fn a_leader_commits_only_what_it_has_stored() {
     let mut leader = Driver::leader(3);
-    assert!(matches!(
-        log_actions(&leader.carry_out())[..],
-        [LogAction::Append(_)]
-    ));
+    assert_matches!(log_actions(&leader.carry_out())[..], [LogAction::Append(_)]);
     let actions = leader.acknowledge(1);
     assert!(!commits(&actions), "{actions:?}");
     assert!(commits(&leader.synced()));
@@ -376,10 +374,11 @@ fn a_leader_that_raises_its_term_ends_its_lease_and_keeps_its_promise() {
     assert_eq!(leader.node.lease().valid_at(leader.now), Some(Term(1)));
     let raised = Term(1_800_000_000_000);
     leader.node.step(Event::RaiseTerm { at_least: raised });
-    assert!(matches!(
+    assert_matches!(
         leader.carry_out()[..],
-        [Action::Leadership(Leadership::Lost { .. }), Action::Persist(state), ..] if state.current_term == raised
-    ));
+        [Action::Leadership(Leadership::Lost { .. }), Action::Persist(state), ..]
+            if state.current_term == raised
+    );
     assert_eq!(leader.node.lease().valid_at(leader.now), None);
     assert!(leader.node.raft().state().in_part_one());
     assert_eq!(leader.node.deadlines().earliest(), Some(leader.now + T));
@@ -392,7 +391,7 @@ fn a_follower_that_raises_its_term_keeps_its_promise_and_terms_for_elections() {
     let mut follower = Driver::new(3);
     follower.receive(2, heartbeat(1));
     let mut raft = follower.node.raft().clone();
-    assert!(matches!(
+    assert_matches!(
         raft.step(Event::RaiseTerm {
             at_least: Term::MAX
         })[..],
@@ -401,7 +400,7 @@ fn a_follower_that_raises_its_term_keeps_its_promise_and_terms_for_elections() {
             Action::Timer(raft_core::TimerAction::Cancel(raft_core::Timer::Repeat)),
             Action::Report(_)
         ]
-    ));
+    );
     assert!(raft.state().in_part_one());
     assert_eq!(raft.state().current_term(), Term(u64::MAX / 4));
 }

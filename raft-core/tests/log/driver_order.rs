@@ -1,5 +1,6 @@
 //! With a slow disk, `Node` reorders actions only as far as the driver's contract allows.
 
+use core::assert_matches;
 use core::time::Duration;
 use std::collections::VecDeque;
 
@@ -479,8 +480,9 @@ fn a_vote_does_not_wait_for_the_log() {
     };
     follower.receive(3, Message::RequestVote(request));
     let (sent, _) = follower.drain();
-    assert!(
-        matches!(sent[..], [(3, Message::RequestVoteResponse(response))] if response.vote_granted)
+    assert_matches!(
+        sent[..],
+        [(3, Message::RequestVoteResponse(response))] if response.vote_granted
     );
 }
 
@@ -566,8 +568,9 @@ fn no_other_campaign_or_vote_waits_for_the_log() {
     };
     voter.receive(2, Message::RequestVote(request));
     let (sent, _) = voter.drain();
-    assert!(
-        matches!(sent[..], [(2, Message::RequestVoteResponse(response))] if response.vote_granted)
+    assert_matches!(
+        sent[..],
+        [(2, Message::RequestVoteResponse(response))] if response.vote_granted
     );
 }
 

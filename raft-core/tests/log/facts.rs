@@ -1,5 +1,7 @@
 //! Commits that a driver has learned of without a Raft message.
 
+use std::assert_matches;
+
 use raft_core::log::{Change, LogAction};
 use raft_core::message::AppendEntries;
 use raft_core::state::RoleKind;
@@ -117,5 +119,5 @@ fn a_leader_that_learns_that_a_removal_is_committed_tells_the_removed_member() {
     driver.elect();
     assert_eq!(driver.node.step(without_term(at(1, 3))), [commit(at(1, 3))]);
     let sent = sent_to(3, driver.node.step(without_term(at(2, 4))));
-    assert!(matches!(sent[..], [request] if request.change == change));
+    assert_matches!(sent[..], [request] if request.change == change);
 }

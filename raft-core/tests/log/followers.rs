@@ -1,5 +1,7 @@
 //! How a leader tracks and repairs its followers' logs: section 5.3.
 
+use std::assert_matches;
+
 use raft_core::log::Change;
 use raft_core::message::{AppendResult, Round};
 use raft_core::state::{Progress, Role};
@@ -217,7 +219,7 @@ fn a_new_member_in_an_old_slot_starts_from_zero() {
         let state = replicas.raft(1).state();
         assert_eq!(state.membership().slot_of(NodeId(id)), Some(1));
         assert_eq!(progress(&replicas, id).matched, LogIndex(0));
-        assert!(matches!(state.role(), Role::Leader(leader) if leader.answered[1] == Round(0)));
+        assert_matches!(state.role(), Role::Leader(leader) if leader.answered[1] == Round(0));
         for _ in 0..4 {
             replicas.round(1);
         }

@@ -1,6 +1,8 @@
 //! `Node` minimizes messages: it merges pending ones, and piggybacks the commit index on the next
 //! entries.
 
+use std::assert_matches;
+
 use raft_core::log::{Change, LogAction};
 use raft_core::message::{AppendEntriesResponse, Round};
 use raft_core::{Action, Event, LogIndex, Message, NodeId, Options, Term};
@@ -72,8 +74,9 @@ fn proposals_in_a_row_share_a_write_and_a_message() {
         assert_eq!(leader.node.propose(1), Ok(at(1, index)));
     }
     let actions = settle(&mut leader);
-    assert!(
-        matches!(log_actions(&actions)[..], [LogAction::Append(append)] if append.entries.count == 64)
+    assert_matches!(
+        log_actions(&actions)[..],
+        [LogAction::Append(append)] if append.entries.count == 64
     );
     assert_eq!([2, 3].map(|id| told(id, &actions)), [[(1, 64, 1)]; 2]);
 }

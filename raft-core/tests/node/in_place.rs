@@ -1,6 +1,7 @@
 //! A state that stores its own applied index, a storage that tears no records, and a budget for the
 //! log's memory.
 
+use std::assert_matches;
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -41,11 +42,12 @@ fn a_start_without_a_rewrite_still_syncs_a_new_record_before_anything_else() {
     let node = cluster.node(2);
     let mut outputs = std::iter::repeat_with(|| node.next(|| Duration::ZERO))
         .filter(|next| !matches!(next, Next::Report(_)));
-    assert!(
-        matches!(outputs.next(), Some(Next::Write(record)) if record.number() == last + 1 && record.encode().len() < 32)
+    assert_matches!(
+        outputs.next(),
+        Some(Next::Write(record)) if record.number() == last + 1 && record.encode().len() < 32
     );
-    assert!(matches!(outputs.next(), Some(Next::Sync)));
-    assert!(matches!(outputs.next(), Some(Next::Wait(_))));
+    assert_matches!(outputs.next(), Some(Next::Sync));
+    assert_matches!(outputs.next(), Some(Next::Wait(_)));
 }
 
 #[test]

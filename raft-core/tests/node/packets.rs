@@ -1,5 +1,6 @@
 //! The size and the number of packets, and packets that no correct node sends.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use raft_core::node::{MAX_ADDRESS, NodeReport, PacketRefusal};
@@ -177,10 +178,7 @@ fn entries_that_do_not_match_their_message_are_dropped_and_reported() {
     cluster.propose(1, "a");
     cluster.poll(1);
     let sent = cluster.in_flight.remove(0);
-    assert!(matches!(
-        sent.packet.message(),
-        Some(Message::AppendEntries(_))
-    ));
+    assert_matches!(sent.packet.message(), Some(Message::AppendEntries(_)));
     // The packet ends with the length of its entries, and the five bytes of the only one.
     let bytes = sent.packet.encode();
     let without_entries = Packet::decode(&[&bytes[..bytes.len() - 6], &[0]].concat()).unwrap();

@@ -1,5 +1,7 @@
 //! Restoring a node from its records.
 
+use std::assert_matches;
+
 use raft_core::node::RecordError;
 use raft_core::state::RestoreError;
 use raft_core::{Limits, Message, Node, NodeId, Record};
@@ -64,10 +66,7 @@ fn a_first_record_needs_valid_voters() {
         error(&[]),
         RecordError::Invalid(RestoreError::NotAVoter { id })
     );
-    assert!(matches!(
-        error(&[(id, "a"), (id, "b")]),
-        RecordError::Voters(_)
-    ));
+    assert_matches!(error(&[(id, "a"), (id, "b")]), RecordError::Voters(_));
     assert_eq!(
         error(&[(NodeId(2), "a")]),
         RecordError::Invalid(RestoreError::NotAVoter { id })

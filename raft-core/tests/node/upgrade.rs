@@ -1,5 +1,7 @@
 //! Converts what a program of 0.1.8 has stored.
 
+use std::assert_matches;
+
 use raft_core::log::{Append, Entries};
 use raft_core::node::{OldLog, OldStorage, RecordError};
 use raft_core::{HardState, Limits, LogIndex, LogPosition, Membership, NodeId, Record, Term};
@@ -146,8 +148,5 @@ fn missing_entries_or_a_missing_snapshot_are_errors() {
         snapshot: None,
         ..behind_snapshot(2, vec![write(0, 2, &["x"])])
     };
-    assert!(matches!(
-        convert(no_snapshot, 1),
-        Err(RecordError::Invalid(_))
-    ));
+    assert_matches!(convert(no_snapshot, 1), Err(RecordError::Invalid(_)));
 }

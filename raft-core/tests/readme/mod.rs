@@ -3,6 +3,7 @@
 
 mod node;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::common::split_mix::SplitMix64;
@@ -99,7 +100,8 @@ fn the_step_in_the_main_readme_stores_and_sends_a_vote() {
     let now = Duration::ZERO;
     include!("step.rs");
     assert_eq!(disk.0.voted_for, Some(from));
-    assert!(
-        matches!(network[..], [(to, Message::RequestVoteResponse(response))] if to == from && response.vote_granted)
+    assert_matches!(
+        network[..],
+        [(to, Message::RequestVoteResponse(response))] if to == from && response.vote_granted
     );
 }

@@ -1,6 +1,8 @@
 //! The list of a step's actions: its order, and the reports in it. A node gives up leadership
 //! before it writes to the disk, and takes leadership after.
 
+use std::assert_matches;
+
 use crate::common::*;
 
 // Without it: the node waits for a slow disk with a valid lease, while another node leads already.
@@ -18,11 +20,11 @@ fn leadership_lost_is_the_first_action() {
         let mut leader = leader.clone();
         let actions = leader.receive(2, message);
         assert_eq!(lost(&actions), Some((1, LostReason::HigherTerm)));
-        assert!(matches!(actions[0], Action::Leadership(_)), "{actions:?}");
+        assert_matches!(actions[0], Action::Leadership(_), "{actions:?}");
     }
     let actions = leader.clone().fire(Election);
     assert_eq!(lost(&actions), Some((1, LostReason::QuorumLost)));
-    assert!(matches!(actions[0], Action::Leadership(_)), "{actions:?}");
+    assert_matches!(actions[0], Action::Leadership(_), "{actions:?}");
     let actions = Node::with(1, 3, plain())
         .leader()
         .receive(2, request_vote(2));

@@ -1,5 +1,7 @@
 //! Crashes, suspended processes, and messages that arrive several times.
 
+use std::assert_matches;
+
 use crate::common::*;
 
 /// Runs an election of three nodes. The victim crashes after `left` actions and restarts. Returns
@@ -52,7 +54,7 @@ fn a_cluster_whose_candidate_crashes_after_pre_vote_elects() {
     cluster.restart(1);
     cluster.isolate(1);
     cluster.run(4 * T);
-    assert!(matches!(cluster.leading()[..], [2] | [3]));
+    assert_matches!(cluster.leading()[..], [2] | [3]);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Leadership transfer (thesis section 3.10): the leader gives up its lease, then asks the target
 //! to campaign.
 
+use std::assert_matches;
+
 use TransferRefusal::{AlreadyStarted, LastTerm, NobodyAnswered, NotLeader, UnknownTarget};
 use raft_core::report::TransferRefusal;
 
@@ -12,10 +14,7 @@ fn a_leader_gives_up_its_lease_before_it_asks_the_target() {
     let mut leader = Node::new(1, 3).leader();
     let actions = leader.transfer(2, true);
     assert_eq!(lost(&actions), Some((1, LostReason::Transfer)));
-    assert!(matches!(
-        actions[0],
-        Action::Leadership(Leadership::Lost { .. })
-    ));
+    assert_matches!(actions[0], Action::Leadership(Leadership::Lost { .. }));
     assert_eq!(sends(&actions), [(2, timeout_now(1, true))]);
     assert_eq!(
         reports(&actions),
@@ -288,7 +287,7 @@ fn a_target_with_a_short_log_does_not_win_and_the_cluster_recovers() {
     assert_eq!(cluster.node(1).role_and_term(), (Follower, 2));
     assert!(cluster.leading().is_empty());
     cluster.run(4 * T);
-    assert!(matches!(cluster.leading()[..], [1] | [2]));
+    assert_matches!(cluster.leading()[..], [1] | [2]);
 }
 
 #[test]
@@ -323,7 +322,7 @@ fn the_default_target_is_not_a_dead_voter() {
     cluster.run(T);
     cluster.transfer(1, None, true);
     cluster.deliver();
-    assert!(matches!(cluster.leading()[..], [3] | [5]));
+    assert_matches!(cluster.leading()[..], [3] | [5]);
 }
 
 #[test]

@@ -383,6 +383,8 @@ fn is_file(path: &Path) -> Result<bool, StoreError> {
 /// `exec::hung` of the binary.
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -455,10 +457,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let dir = StateDir::create(root.path()).unwrap();
         let _inherited = dir.lock.read().unwrap().as_ref().unwrap().try_clone();
-        assert!(matches!(
-            StateDir::create(root.path()),
-            Err(StoreError::Locked(_))
-        ));
+        assert_matches!(StateDir::create(root.path()), Err(StoreError::Locked(_)));
         dir.close();
         assert!(Dir::create(&*dir, "late").is_err());
         StateDir::create(root.path()).unwrap();

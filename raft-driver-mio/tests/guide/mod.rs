@@ -1,5 +1,7 @@
 //! Runs the code of the guides to the library, which the other files here contain.
 
+use std::assert_matches;
+
 use crate::common::cluster::alone;
 use crate::common::{child_test, directory, wait_until};
 
@@ -167,10 +169,7 @@ fn three_nodes_grow_to_five_which_survive_the_loss_of_two() {
     // Repeating it is harmless. A sixth voter needs longer lists on the first three.
     assert_eq!(grow(&old[2], &all[3..5]), Ok(()));
     let refused = grow(&old[2], &all[5..]);
-    assert!(
-        matches!(refused, Err(ChangeError::ShortPeerList(_))),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(ChangeError::ShortPeerList(_)), "{refused:?}");
 
     for node in &old[..2] {
         node.abort();

@@ -1,5 +1,7 @@
 //! Runs the code of the recipes.
 
+use std::assert_matches;
+
 use raft_driver_mio::{Start, Work, replicate};
 
 use crate::common::cluster::Cluster;
@@ -103,7 +105,7 @@ fn a_request_that_is_repeated_on_another_node_creates_one_job() {
         };
         assert_eq!(first.propose(submit("k", "print")), Ok(Ok(0)));
         assert_eq!(second.propose(submit("k", "print")), Ok(Ok(0)));
-        assert!(matches!(second.propose(submit("k", "scan")), Ok(Err(_))));
+        assert_matches!(second.propose(submit("k", "scan")), Ok(Err(_)));
         assert_eq!(third.propose(submit("l", "print")), Ok(Ok(1)));
     });
 }

@@ -1,5 +1,6 @@
 //! Three nodes in this process, over real UDP.
 
+use std::assert_matches;
 use std::fs;
 
 use crate::common::cluster::{Cluster, leader, led, others, status};
@@ -275,7 +276,7 @@ fn a_node_whose_disk_fails_stops() {
     });
     let stopped = rest.iter().find(|node| node.latest().stopped).expect("one");
     let error = stopped.join().expect_err("a failure");
-    assert!(matches!(*error, NodeError::Persist(_)), "{error}");
+    assert_matches!(*error, NodeError::Persist(_), "{error}");
     assert!(rest.iter().all(|node| node.lease().is_none()));
 }
 

@@ -1,5 +1,6 @@
 //! The async API, driven without a runtime.
 
+use std::assert_matches;
 use std::future::poll_fn;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::{Pin, pin};
@@ -175,7 +176,7 @@ fn async_commands_keep_their_order_and_a_stop_leaves_no_ticket() {
     drop(dropped);
     member.isolate(false).expect("a running node");
     assert_eq!(first.result(), Ok(2));
-    assert!(matches!(last.result(), Ok(3 | 4)));
+    assert_matches!(last.result(), Ok(3 | 4));
 
     member.isolate(true).expect("a running node");
     let sent = propose();

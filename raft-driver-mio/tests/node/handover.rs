@@ -1,6 +1,7 @@
 //! Leadership transfer through a `Handle`, and the validation of its settings. The protocol is
 //! tested in simulated time, in `raft-driver-sim/tests/members/transfers.rs`.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::common::cluster::{Cluster, leader, led, others, status};
@@ -81,8 +82,9 @@ fn nodes_with_different_kill_delays_drop_each_others_datagrams() {
     let mut settings = cluster.members[0].settings(true);
     settings.kill_delay = Duration::MAX;
     let error = start(settings).expect_err("too long");
-    assert!(
-        matches!(error, StartError::Settings(SettingsError::KillDelay(_))),
+    assert_matches!(
+        error,
+        StartError::Settings(SettingsError::KillDelay(_)),
         "{error}"
     );
 }
@@ -94,19 +96,18 @@ fn a_preferred_node_must_be_a_voter() {
         let mut settings = cluster.members[0].settings(true);
         settings.prefer = prefer;
         let error = start(settings).expect_err("nobody");
-        assert!(
-            matches!(error, StartError::Settings(SettingsError::Preference(_))),
+        assert_matches!(
+            error,
+            StartError::Settings(SettingsError::Preference(_)),
             "{error}"
         );
     }
     let mut settings = cluster.members[0].settings(true);
     settings.take_back = true;
     let error = start(settings).expect_err("nobody is preferred");
-    assert!(
-        matches!(
-            error,
-            StartError::Settings(SettingsError::TakeBackWithoutPreference)
-        ),
+    assert_matches!(
+        error,
+        StartError::Settings(SettingsError::TakeBackWithoutPreference),
         "{error}"
     );
 }

@@ -1,5 +1,6 @@
 //! Random bytes, replays and floods from unknown senders. The node only counts them.
 
+use std::assert_matches;
 use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -51,10 +52,7 @@ fn assert_untouched(status: &Status) {
         (status.term, status.voted_for, status.leader),
         (Term(0), None, None)
     );
-    assert!(matches!(
-        status.role,
-        RoleKind::Follower | RoleKind::PreCandidate
-    ));
+    assert_matches!(status.role, RoleKind::Follower | RoleKind::PreCandidate);
     assert!(
         status
             .peers

@@ -1,6 +1,7 @@
 //! Membership changes through `Replicated`. The protocol is tested in simulated time, in
 //! `raft-core/net/tests/clusters.rs` and `raft-driver-sim/tests/members/`.
 
+use std::assert_matches;
 use std::net::UdpSocket;
 use std::pin::Pin;
 use std::task::{Context, Waker};
@@ -265,10 +266,7 @@ fn a_change_says_what_it_waits_for_and_ends_with_a_timeout_or_with_its_node() {
             .contains(&format!("{address} has not responded"))
     });
     let result = change.wait(Duration::ZERO);
-    assert!(
-        matches!(result, Err(ChangeError::TimedOut(_))),
-        "{result:?}"
-    );
+    assert_matches!(result, Err(ChangeError::TimedOut(_)), "{result:?}");
     // The abandoned change does not hold up the next one.
     finish(follower.remove_member(NodeId(4)));
 

@@ -1,5 +1,6 @@
 //! Tests that discarding obsolete messages is sound, by comparing with searches that keep them.
 
+use std::assert_matches;
 use std::collections::HashSet;
 
 use super::audit::audit;
@@ -38,7 +39,7 @@ fn futures(
 /// All states within the bounds.
 fn states(bounds: Bounds, options: Options) -> (Tables, Vec<Global>) {
     let mut search = Search::new(bounds, options).expect("the box can be searched");
-    assert!(matches!(search.run(None, &|_| {}), Ok(End::Exhausted)));
+    assert_matches!(search.run(None, &|_| {}), Ok(End::Exhausted));
     let mut states = Vec::new();
     let mut rows = Vec::new();
     let mut numbers = Vec::new();

@@ -1,6 +1,7 @@
 //! Runs `raft-sim` from a POSIX shell, with paths that contain `~`, variables or spaces, and with
 //! files as Windows saves them.
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -51,10 +52,7 @@ impl Files {
             .output()
             .expect("a shell");
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert!(
-            matches!(output.status.code(), Some(0 | 1)),
-            "{line}: {text}"
-        );
+        assert_matches!(output.status.code(), Some(0 | 1), "{line}: {text}");
         text
     }
 }

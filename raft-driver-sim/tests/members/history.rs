@@ -1,6 +1,7 @@
 //! A replay of a stopped member's files has the states that the members had, and says what it
 //! cannot reach.
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -124,10 +125,7 @@ fn a_later_session_shows_that_a_member_has_got_past_an_entry() {
     let history = stop(&mut cluster, node);
     let first = history.entries::<Ledger>().next().unwrap().unwrap().index;
     let found = warnings(&before(&history, first.0).unwrap());
-    assert!(
-        matches!(found[..], [ReplayWarning::LaterEntryApplied(at)] if at > first),
-        "{found:?}"
-    );
+    assert_matches!(found[..], [ReplayWarning::LaterEntryApplied(at)] if at > first, "{found:?}");
     assert_eq!(warnings(&at_end(&history)), []);
 }
 
@@ -141,12 +139,13 @@ fn an_entry_out_of_reach_is_reported_with_the_range() {
     let range = (snapshot + 1, history.last().index.0 + 1);
     for index in [0, snapshot, range.1 + 1, u64::MAX] {
         let error = before(&history, index).err();
-        assert!(
-            matches!(error, Some(ReplayError::OutOfRange { first, last, .. }) if (first.0, last.0) == range),
+        assert_matches!(
+            error,
+            Some(ReplayError::OutOfRange { first, last, .. }) if (first.0, last.0) == range,
             "{error:?}"
         );
     }
-    assert!(matches!(at_end(&history).step(), Err(ReplayError::End)));
+    assert_matches!(at_end(&history).step(), Err(ReplayError::End));
 
     for (name, _) in cluster.disk(node).files("snapshots/") {
         cluster.disk(node).remove(&name).unwrap();

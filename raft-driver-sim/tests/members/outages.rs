@@ -1,5 +1,6 @@
 //! Members that crash, restart and catch up.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use raft_core::LogIndex;
@@ -62,7 +63,7 @@ fn an_abandoned_command_does_not_run_later() {
         view(cluster, survivor).leader.is_none()
     });
     let abandoned = cluster.call(survivor, &Write::put(1, 1_000), T).unwrap();
-    assert!(matches!(abandoned, Err(CommandError::Unknown(_))));
+    assert_matches!(abandoned, Err(CommandError::Unknown(_)));
 
     for node in others(survivor) {
         cluster.start(node);

@@ -1,5 +1,6 @@
 //! The operator decides when a new version of the state machine becomes active.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -247,8 +248,9 @@ fn members_with_different_nans_are_equal() {
     let token = cluster.admin(A, Admin::Compare);
     cluster.run_for(10 * T).unwrap();
     let reply = cluster.reply(token);
-    assert!(
-        matches!(&reply, Some(Reply::Compared(Ok(comparison))) if comparison.is_equal()),
+    assert_matches!(
+        &reply,
+        Some(Reply::Compared(Ok(comparison))) if comparison.is_equal(),
         "{reply:?}"
     );
 }

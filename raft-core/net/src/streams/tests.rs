@@ -1,5 +1,6 @@
 //! Tests of a QUIC client and server without sockets, in simulated time.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -184,7 +185,7 @@ fn a_node_without_the_key_gets_no_connection_and_no_response() {
     world.connect();
     assert!(world.recording.len() == 1 && world.recording[0].len() >= 1200);
     let first = world.recording[0].clone();
-    assert!(matches!(world.deliver(&first), Outcome::Refused));
+    assert_matches!(world.deliver(&first), Outcome::Refused);
     assert!(world.server.links.is_empty());
     assert!(datagrams(&mut world.server, world.now).is_empty());
 }
@@ -224,12 +225,12 @@ fn a_replayed_initial_packet_has_no_effect() {
     let mut world = World::connected();
     let first = world.recording[0].clone();
     // The existing connection absorbs the duplicate.
-    assert!(matches!(world.deliver(&first), Outcome::Delivered));
+    assert_matches!(world.deliver(&first), Outcome::Delivered);
     assert_eq!(world.server.links.len(), 1);
     world.client.reset(world.now, SERVER);
     world.exchange();
     assert!(world.server.links.is_empty());
-    assert!(matches!(world.deliver(&first), Outcome::Refused));
+    assert_matches!(world.deliver(&first), Outcome::Refused);
     assert!(world.server.links.is_empty());
     assert!(datagrams(&mut world.server, world.now).is_empty());
     // The client itself can come back.
@@ -269,8 +270,9 @@ fn forged_packets_get_no_response() {
                 // Another id of the same length.
                 forged[6..14].fill(kind);
                 let outcome = world.deliver(&forged);
-                assert!(
-                    matches!(outcome, Outcome::Refused | Outcome::Unknown),
+                assert_matches!(
+                    outcome,
+                    Outcome::Refused | Outcome::Unknown,
                     "{kind} {version}"
                 );
             }
@@ -476,10 +478,7 @@ fn a_peer_that_breaks_the_format_loses_its_connection() {
             .write(bytes)
             .expect("send credit");
         world.exchange();
-        assert!(matches!(
-            world.server.next(world.now),
-            Some((CLIENT, Err(_)))
-        ));
+        assert_matches!(world.server.next(world.now), Some((CLIENT, Err(_))));
         world.exchange();
         assert!(!world.client.has_link_to(SERVER));
     }

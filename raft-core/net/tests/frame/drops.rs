@@ -1,5 +1,7 @@
 //! The reasons to drop a datagram.
 
+use std::assert_matches;
+
 use raft_core::message::RequestVoteResponse;
 use raft_core::{Message, NodeId, Options, Term};
 use raft_net::{DropReason, MAX_DATAGRAM, Opened, Transport};
@@ -119,15 +121,15 @@ fn a_joining_node_need_not_know_the_initial_members() {
     let mut a = member();
     let mut b = joining();
     let datagram = a.seal(NodeId(4), None).to_vec();
-    assert!(matches!(b.open(&datagram), Opened::Stale { from: A, .. }));
+    assert_matches!(b.open(&datagram), Opened::Stale { from: A, .. });
     let datagram = b.seal(A, None).to_vec();
-    assert!(matches!(
+    assert_matches!(
         a.open(&datagram),
         Opened::Stale {
             from: NodeId(4),
             ..
         }
-    ));
+    );
 }
 
 /// Votes would be dropped until a new exchange of challenges had completed.
@@ -167,7 +169,7 @@ fn a_datagram_sent_back_to_its_sender_is_dropped() {
         let (mut a, mut b) = pair(make);
         let datagram = a.seal(B, Some(&vote(Term(1)))).to_vec();
         assert_eq!(a.open(&datagram), Opened::Dropped(DropReason::OtherNode));
-        assert!(matches!(b.open(&datagram), Opened::Message { .. }));
+        assert_matches!(b.open(&datagram), Opened::Message { .. });
     }
 }
 
@@ -175,7 +177,7 @@ fn a_datagram_sent_back_to_its_sender_is_dropped() {
 fn an_implausible_term_is_dropped() {
     let (mut a, mut b) = pair(encrypted);
     let datagram = a.seal(B, Some(&vote(Term(MAX_TERM.0 - 1)))).to_vec();
-    assert!(matches!(b.open(&datagram), Opened::Message { .. }));
+    assert_matches!(b.open(&datagram), Opened::Message { .. });
     for (_, message) in messages(MAX_TERM.0, 0, 0) {
         let datagram = a.seal(B, Some(&message)).to_vec();
         assert_eq!(
@@ -206,16 +208,13 @@ fn a_datagram_of_any_other_length_is_dropped() {
         let (mut a, mut b) = pair(make);
         let datagram = a.seal(B, Some(&vote(Term(1)))).to_vec();
         for length in 0..datagram.len() {
-            assert!(
-                matches!(b.open(&datagram[..length]), Opened::Dropped(_)),
-                "{length}"
-            );
+            assert_matches!(b.open(&datagram[..length]), Opened::Dropped(_), "{length}");
         }
         for extra in [1, 16, MAX_DATAGRAM - datagram.len(), MAX_DATAGRAM] {
             let longer = [&datagram[..], &vec![0; extra]].concat();
-            assert!(matches!(b.open(&longer), Opened::Dropped(_)), "{extra}");
+            assert_matches!(b.open(&longer), Opened::Dropped(_), "{extra}");
         }
-        assert!(matches!(b.open(&datagram), Opened::Message { .. }));
+        assert_matches!(b.open(&datagram), Opened::Message { .. });
     }
 }
 
@@ -257,10 +256,10 @@ fn bytes_after_the_message_are_refused_though_the_checksum_holds() {
         b.open(&plaintext_frame_around(&longer)),
         Opened::Dropped(DropReason::Malformed)
     );
-    assert!(matches!(
+    assert_matches!(
         b.open(&plaintext_frame_around(&whole)),
         Opened::Message { .. }
-    ));
+    );
 }
 
 testkit::seeded::properties! {

@@ -1,5 +1,7 @@
 //! Replays, restarts and clones.
 
+use std::assert_matches;
+
 use quickcheck::{Arbitrary, Gen, TestResult};
 use raft_core::message::TimeoutNow;
 use raft_core::{Message, Term};
@@ -96,7 +98,7 @@ fn two_renewals_make_recordings_stale() {
         b.renew_challenge();
         assert!(is_message(b.open(&recording)));
         b.renew_challenge();
-        assert!(matches!(b.open(&recording), Opened::Stale { from: A, .. }));
+        assert_matches!(b.open(&recording), Opened::Stale { from: A, .. });
     }
 }
 
@@ -105,15 +107,9 @@ fn a_restart_of_the_receiver_makes_recordings_stale() {
     let (mut a, _) = pair(encrypted);
     let recording = a.seal(B, Some(&MESSAGE)).to_vec();
     let mut restarted = encrypted(B, 3);
-    assert!(matches!(
-        restarted.open(&recording),
-        Opened::Stale { from: A, .. }
-    ));
+    assert_matches!(restarted.open(&recording), Opened::Stale { from: A, .. });
     exchange_challenges(&mut a, &mut restarted);
-    assert!(matches!(
-        restarted.open(&recording),
-        Opened::Stale { from: A, .. }
-    ));
+    assert_matches!(restarted.open(&recording), Opened::Stale { from: A, .. });
 }
 
 #[test]
@@ -122,7 +118,7 @@ fn a_restart_of_the_sender_makes_recordings_stale() {
     let recording = a.seal(B, Some(&MESSAGE)).to_vec();
     let mut restarted = encrypted(A, 3);
     exchange_challenges(&mut restarted, &mut b);
-    assert!(matches!(b.open(&recording), Opened::Stale { from: A, .. }));
+    assert_matches!(b.open(&recording), Opened::Stale { from: A, .. });
     // The replay does not harm the restarted sender either.
     let next = restarted.seal(B, Some(&MESSAGE)).to_vec();
     assert!(is_message(b.open(&next)));
@@ -137,7 +133,7 @@ fn undelivered_recordings_are_stale_after_a_restart_of_the_sender() {
     let recording = a.seal(B, Some(&MESSAGE)).to_vec();
     let mut restarted = encrypted(A, 3);
     exchange_challenges(&mut restarted, &mut b);
-    assert!(matches!(b.open(&recording), Opened::Stale { from: A, .. }));
+    assert_matches!(b.open(&recording), Opened::Stale { from: A, .. });
     let next = restarted.seal(B, Some(&MESSAGE)).to_vec();
     assert!(is_message(b.open(&next)));
 }

@@ -1,5 +1,6 @@
 //! Nodes, keys and messages for the tests.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quickcheck::{Arbitrary, Gen};
@@ -83,7 +84,7 @@ pub(crate) fn send_challenge(from: &mut Transport, to: &mut Transport, id: NodeI
     };
     let response = response.to_vec();
     assert!(response.len() <= frame.len());
-    assert!(matches!(from.open(&response), Opened::Empty { .. }));
+    assert_matches!(from.open(&response), Opened::Empty { .. });
 }
 
 /// Two nodes that know each other's challenge.

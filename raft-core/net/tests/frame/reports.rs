@@ -1,5 +1,7 @@
 //! The status reports that nodes request from each other for `raft status --all`.
 
+use std::assert_matches;
+
 use raft_core::state::RoleKind;
 use raft_core::{LogIndex, NodeId, Term};
 use raft_net::{DropReason, Opened, PeerReport};
@@ -53,10 +55,10 @@ fn a_stale_request_gets_no_report() {
     // The same for a restarted node, and for the replay of a response.
     let response = b.seal_report(A, longest_report()).to_vec();
     let mut again = encrypted(B, 99);
-    assert!(matches!(again.open(&recorded), Opened::Stale { .. }));
+    assert_matches!(again.open(&recorded), Opened::Stale { .. });
     a.renew_challenge();
     a.renew_challenge();
-    assert!(matches!(a.open(&response), Opened::Stale { .. }));
+    assert_matches!(a.open(&response), Opened::Stale { .. });
 }
 
 #[test]
@@ -66,7 +68,7 @@ fn a_forged_request_gets_no_report() {
     for index in 0..request.len() {
         let mut forged = request.clone();
         forged[index] ^= 1;
-        assert!(matches!(b.open(&forged), Opened::Dropped(_)), "{index}");
+        assert_matches!(b.open(&forged), Opened::Dropped(_), "{index}");
     }
     let mut third = encrypted(NodeId(3), 1);
     assert_eq!(third.open(&request), Opened::Dropped(DropReason::OtherNode));

@@ -214,6 +214,8 @@ impl ChangePlan {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::member::status::report::stats::MemberStatus;
 
@@ -300,10 +302,10 @@ mod tests {
     fn a_member_that_had_missed_a_promotion_still_makes_the_replacement_a_voter() {
         let mut plan = ChangePlan::replace(OLD, NEW, "a".to_owned());
         for _ in 0..2 {
-            assert!(matches!(
+            assert_matches!(
                 plan.first_goal(OWN, Some(&log(read_replica(OLD)))),
                 Ok(Some(_))
-            ));
+            );
             assert_eq!(plan.on_state(Step::Done), Ok(()));
         }
         let goals = [(); 2].map(|()| plan.first_goal(OWN, Some(&log(voter(OLD)))));

@@ -110,6 +110,8 @@ impl Watchdog {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use raft_core::LogIndex;
 
     use super::*;
@@ -132,7 +134,7 @@ mod tests {
         activity.during(Method::Save, LogIndex(7), || ());
         assert!(watchdog.progress().is_none());
         activity.during(Method::Apply, LogIndex(7), || {
-            assert!(matches!(watchdog.progress(), Some(Input::Applying)));
+            assert_matches!(watchdog.progress(), Some(Input::Applying));
             assert!(watchdog.progress().is_none());
         });
     }

@@ -1,6 +1,8 @@
 //! A `Caller` keeps commands in order and enforces its limits, even if requests are lost,
 //! duplicated or delayed.
 
+use std::assert_matches;
+
 use raft_replica::member::News;
 use raft_replica::{Caller, MAX_COMMAND, Prepared};
 
@@ -179,7 +181,7 @@ fn a_full_disk_releases_the_results_that_have_arrived() {
 fn commands_and_their_sum_have_limits() {
     let mut caller = opened().caller;
     let refused = caller.submit(note(0, MAX_COMMAND), START);
-    assert!(matches!(refused, Err(Refusal::TooLarge { .. })));
+    assert_matches!(refused, Err(Refusal::TooLarge { .. }));
     let large = note(0, 4 << 20);
     let tickets = [(); 4].map(|()| caller.submit(large.clone(), START).unwrap());
     caller.request(START).unwrap();
@@ -380,8 +382,8 @@ fn the_leader_skips_its_check_only_for_commands_that_round_trip_exactly() {
         member.caller.submit(command, START).unwrap();
         Input::from_caller(&mut member.caller, START).unwrap()
     };
-    assert!(matches!(input(vec![1, 2]), Input::Checked(_)));
-    assert!(matches!(input(vec![2, 1]), Input::Request(_)));
+    assert_matches!(input(vec![1, 2]), Input::Checked(_));
+    assert_matches!(input(vec![2, 1]), Input::Request(_));
 }
 
 #[test]

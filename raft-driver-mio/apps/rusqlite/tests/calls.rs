@@ -1,5 +1,6 @@
 //! The API, on real members in this process.
 
+use std::assert_matches;
 use std::{sync::mpsc, thread};
 
 use futures_lite::future::{block_on, poll_once, zip};
@@ -94,10 +95,7 @@ fn errors_say_whether_a_write_has_run() {
         ""
     );
     let large = db.execute("INSERT INTO t(v) VALUES(?)", [vec![0u8; 6 << 20]]);
-    assert!(matches!(
-        large,
-        Err(Error::NotRun(Refusal::TooLarge { .. }))
-    ));
+    assert_matches!(large, Err(Error::NotRun(Refusal::TooLarge { .. })));
 
     // While this member cannot apply entries, the write commits on the others, and then the member
     // stops.
@@ -122,19 +120,16 @@ fn errors_say_whether_a_write_has_run() {
         follower.member().abort();
     });
     let result = block_on(write);
-    assert!(
-        matches!(result, Ok(_) | Err(Error::MayHaveRun)),
-        "{result:?}"
-    );
+    assert_matches!(result, Ok(_) | Err(Error::MayHaveRun), "{result:?}");
     follower.member().join().unwrap();
-    assert!(matches!(
+    assert_matches!(
         follower.execute("SELECT 1", ()),
         Err(Error::NotRun(Refusal::Stopped))
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         raft_driver_mio::CommandError::Unknown(None).into(),
         Error::MayHaveRun
-    ));
+    );
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! result.
 #![cfg(target_os = "linux")]
 
+use std::assert_matches;
 use std::{fs, io::ErrorKind::StorageFull};
 
 use raft_driver_mio::Database;
@@ -27,7 +28,7 @@ fn only_an_io_error_with_a_code_is_a_failure_of_the_host() {
     let wrapped = member.apply(Command::call(App::Wrap(
         "INSERT INTO t VALUES(1, 1)".into(),
     )));
-    assert!(matches!(wrapped, Err(Error::Rejected(message)) if message.contains("UNIQUE")));
+    assert_matches!(wrapped, Err(Error::Rejected(message)) if message.contains("UNIQUE"));
     let code = Some(Errno::ACCESS.raw_os_error());
     let result = member.db.apply(Command::call(App::Fail(code)), &at(3));
     assert!(result.unwrap_err().to_string().contains("a procedure"));

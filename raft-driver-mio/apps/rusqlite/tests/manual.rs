@@ -1,5 +1,6 @@
 //! Runs the code of the manual's chapter and of the READMEs.
 
+use std::assert_matches;
 use std::{sync::mpsc, thread, time::Duration};
 
 use raft_driver_sim::{Check, Random};
@@ -62,11 +63,11 @@ fn the_calls_work() -> Result<(), Error> {
 
     let order = |item: &str| db.call(Shop::Order { item: item.into() });
     assert_eq!(order("tea")?, 2);
-    assert!(matches!(order("tea"), Err(Error::Rejected(message)) if message == "sold out"));
-    assert!(matches!(
+    assert_matches!(order("tea"), Err(Error::Rejected(message)) if message == "sold out");
+    assert_matches!(
         order("rum"),
         Err(Error::Sql(rusqlite::Error::QueryReturnedNoRows))
-    ));
+    );
     stop(db);
     // The README's settings still have the default, which cannot bootstrap.
     let settings = cluster.alone("notes").with_start(Start::Restart);
@@ -173,7 +174,7 @@ fn members_share_a_key_and_follow_the_rows_of_each_other() -> Result<(), Error> 
         db.execute("DELETE FROM orders", ())?;
     }
     stop(third);
-    assert!(matches!(follower.join().unwrap(), Err(Error::NotRun(_))));
+    assert_matches!(follower.join().unwrap(), Err(Error::NotRun(_)));
     assert_eq!(items.iter().count(), 0);
     Ok(())
 }

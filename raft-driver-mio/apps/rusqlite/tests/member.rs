@@ -1,5 +1,6 @@
 //! The application of the tests, and one of its databases without a cluster.
 
+use std::assert_matches;
 use std::{collections::BTreeMap, io, time::Duration};
 
 use errno::{Errno, set_errno};
@@ -228,8 +229,9 @@ impl Member {
 
 #[track_caller]
 pub(crate) fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, reason: &str) {
-    assert!(
-        matches!(&result, Err(Error::Refused(message)) if message.contains(reason)),
+    assert_matches!(
+        &result,
+        Err(Error::Refused(message)) if message.contains(reason),
         "{result:?} is no refusal with {reason:?}"
     );
 }

@@ -1,5 +1,7 @@
 //! Writes that SQLite 3.53.2 has got wrong, and results that the move to a newer engine must keep.
 
+use std::assert_matches;
+
 use raft_driver_mio::Database;
 use raft_rusqlite::{Command, Error, Statement};
 use rusqlite::types::{Assign, ToSql};
@@ -110,8 +112,9 @@ fn the_refusal_names_what_has_ended_the_transaction_of_a_procedure() {
         member.apply(Command::call(call))
     };
     let error = ignore("INSERT INTO t VALUES(zeroblob(7e7))").unwrap_err();
-    assert!(
-        matches!(&error, Error::Refused(message) if message.contains("too big") && !message.contains("ROLLBACK")),
+    assert_matches!(
+        &error,
+        Error::Refused(message) if message.contains("too big") && !message.contains("ROLLBACK"),
         "{error}"
     );
     assert_refused(ignore("INSERT OR ROLLBACK INTO t VALUES(1)"), "ROLLBACK");

@@ -4,6 +4,7 @@
 #[path = "../src/store/schedule.rs"]
 mod source;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use source::{Load, LongRead, Schedule, Sizes};
@@ -206,8 +207,9 @@ fn long_reads_without_a_gap_stall_the_calls_once_and_cause_one_warning() {
             let outcome = beside(threads, rate, is_cancelled);
             let waited: Duration = outcome.vain_waits.iter().sum();
             assert!(waited < 3 * SECOND, "{threads:?} {rate} {outcome:?}");
-            assert!(
-                matches!(outcome.warnings[..], [warning] if warning.contains(cause)),
+            assert_matches!(
+                outcome.warnings[..],
+                [warning] if warning.contains(cause),
                 "{threads:?} {rate} {outcome:?}"
             );
         }

@@ -9,6 +9,7 @@ mod find;
 #[cfg(any())]
 mod list;
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, UdpSocket};
 use std::process::Stdio;
@@ -177,8 +178,9 @@ pub fn assert_nothing_is_lost<S: Texts>(bad: &str) {
         .replay(state(), index)
         .unwrap();
     let warnings = replay.backup(path("second")).unwrap();
-    assert!(
-        matches!(warnings[..], [] | [ReplayWarning::Unconfirmed(_)]),
+    assert_matches!(
+        warnings[..],
+        [] | [ReplayWarning::Unconfirmed(_)],
         "{warnings:?}"
     );
 

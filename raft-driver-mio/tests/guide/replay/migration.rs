@@ -1,6 +1,8 @@
 //! A migration that panics on real data: the trial that finds it in time, and the way back after
 //! the activation.
 
+use std::assert_matches;
+
 use raft_driver_mio::error::ApplyError;
 use raft_driver_mio::{History, LogIndex, ReplayError, Replicated, replicate};
 
@@ -59,10 +61,7 @@ fn a_replay_with_the_old_code_leads_back_to_the_old_binary() {
     let history = History::open(&copy).unwrap();
     let mut replay = history.replay_from_start(<Notes>::default()).unwrap();
     let error = std::iter::repeat_with(|| replay.step()).find_map(Result::err);
-    assert!(matches!(
-        error,
-        Some(ReplayError::Apply(ApplyError::TooOld { .. }))
-    ));
+    assert_matches!(error, Some(ReplayError::Apply(ApplyError::TooOld { .. })));
     let activation = replay.next_index().unwrap();
     back_up_before(activation, &copy, <Notes>::default(), &backup).unwrap();
 

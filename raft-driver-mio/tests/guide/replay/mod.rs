@@ -10,6 +10,7 @@ mod stack;
 #[cfg(any())]
 mod try_activation;
 
+use std::assert_matches;
 use std::path::Path;
 
 use raft_driver_mio::recovery::ReplayWarning;
@@ -198,7 +199,7 @@ fn a_backup_must_be_forced_if_another_binary_has_applied_the_entry() {
         error.contains("an empty text") && error.contains("reference/replay.md"),
         "{error}"
     );
-    assert!(matches!(replay.step(), Err(ReplayError::Stopped(at)) if at == bad));
+    assert_matches!(replay.step(), Err(ReplayError::Stopped(at)) if at == bad);
     let half_changed = backups.path().join("half-changed");
     replay.force_backup(half_changed).unwrap_err();
 }

@@ -1,5 +1,6 @@
 //! Bootstrapping a new cluster from the backup of a running one.
 
+use std::assert_matches;
 use std::fs;
 
 use raft_driver_mio::error::{Conflict, SettingsError, StartError};
@@ -62,7 +63,7 @@ fn a_backup_under_load_bootstraps_a_cluster_that_restarts_without_it() {
     initial_members[0].abort();
     initial_members[0].join().expect("an orderly end");
     let again = restore(new.members[0].settings(true), Visits::default(), &later);
-    assert!(matches!(again, Err(StartError::Store(_))), "{again:?}");
+    assert_matches!(again, Err(StartError::Store(_)), "{again:?}");
     fs::remove_file(&path).expect("a file");
     assert_eq!(start(&new.members[0], false).read(Visits::clone), Ok(state));
 }
@@ -79,14 +80,14 @@ fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
     member.backup(&path).expect("it replaces the first");
     let whole = fs::read(&path).expect("a file");
     for wrong in [folder.path(), &folder.path().join("missing/backup")] {
-        assert!(matches!(member.backup(wrong), Err(BackupError::Write(..))));
+        assert_matches!(member.backup(wrong), Err(BackupError::Write(..)));
     }
     member.abort();
     member.join().expect("an orderly end");
-    assert!(matches!(
+    assert_matches!(
         member.backup(&path),
         Err(BackupError::Refused(Refusal::Stopped))
-    ));
+    );
     assert_eq!(fs::read(&path).expect("a file"), whole);
     assert_eq!(folder.path().read_dir().expect("a folder").count(), 1);
 
@@ -122,10 +123,7 @@ fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
     assert!(!new.members[0].state_dir.exists());
     let error = bootstrap(&whole, true).expect_err("it joins");
     let conflict = SettingsError::Conflict(Conflict::BackupWithoutBootstrap);
-    assert!(
-        matches!(&error, StartError::Settings(found) if *found == conflict),
-        "{error}"
-    );
+    assert_matches!(&error, StartError::Settings(found) if *found == conflict, "{error}");
     assert_eq!(
         bootstrap(&whole, false)
             .expect("a member")

@@ -1,5 +1,6 @@
 //! Calls from inside the state machine, and from closures that read it.
 
+use std::assert_matches;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -30,7 +31,7 @@ where
     assert_eq!(member.read(|_| ()), Err(Refusal::Nested));
     assert_eq!(block_on(member.reading(|_| ())), Err(Refusal::Nested));
     let backup = member.backup(directory().path().join("backup"));
-    assert!(matches!(backup, Err(BackupError::Refused(Refusal::Nested))));
+    assert_matches!(backup, Err(BackupError::Refused(Refusal::Nested)));
     let addition = member.add_voter(raft_driver_mio::NodeId(9), member.local_address().into());
     assert_eq!(
         addition.wait(PATIENCE).map_err(|error| error.to_string()),

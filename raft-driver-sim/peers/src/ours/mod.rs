@@ -6,6 +6,7 @@
 
 mod replicate;
 
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::hint::black_box;
 
@@ -149,7 +150,7 @@ impl Group {
         let mut group = Self::restored(nodes);
         group.fire(0, Timer::Election);
         group.deliver_all();
-        assert!(matches!(group.state(0).role(), Role::Leader(_)));
+        assert_matches!(group.state(0).role(), Role::Leader(_));
         group
     }
 

@@ -1,6 +1,7 @@
 //! Tests of generating and shrinking runs. Failures are provoked with disks that acknowledge syncs
 //! too early.
 
+use core::assert_matches;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
@@ -25,7 +26,7 @@ fn with_lying_disks() -> (Swarm, Failure) {
 #[test]
 fn a_shrunk_run_fails_in_the_same_way_after_saving_and_loading() {
     let (swarm, failure) = with_lying_disks();
-    assert!(matches!(failure, Failure::Violation(_)), "{failure}");
+    assert_matches!(failure, Failure::Violation(_), "{failure}");
     let shrunk = swarm.shrink(&failure);
     assert!(shrunk.failure.is_like(&failure), "{}", shrunk.failure);
     let few = swarm.steps.len() / 4;

@@ -1,5 +1,6 @@
 //! Read replicas: members that stay learners until an operator promotes them.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft_driver_sim::{Random, Stream};
@@ -32,10 +33,7 @@ fn request(hosts: &mut Hosts, node: NodeId, request: Admin) -> Step {
 
 #[track_caller]
 fn is_refused(step: Step, reason: &str) {
-    assert!(
-        matches!(&step, Step::Refused(error) if error.to_string().contains(reason)),
-        "{step:?}"
-    );
+    assert_matches!(&step, Step::Refused(error) if error.to_string().contains(reason), "{step:?}");
 }
 
 fn list_peers(hosts: &mut Hosts, node: NodeId, peers: &[NodeId]) {

@@ -1,5 +1,6 @@
 //! Calls: `a` announces its address to `b`, which does not know it.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 
 use raft_core::{Membership, NodeId};
@@ -70,8 +71,9 @@ fn a_replayed_call_gets_one_shorter_response_and_does_not_block_the_caller() {
         pair.b.receive(pair.now, &recording, source);
         pair.pass(T);
     }
-    assert!(
-        matches!(&pair.b.sent[..], [(to, datagram)] if *to == old && datagram.len() < recording.len())
+    assert_matches!(
+        &pair.b.sent[..],
+        [(to, datagram)] if *to == old && datagram.len() < recording.len()
     );
 
     pair.is_cut = false;

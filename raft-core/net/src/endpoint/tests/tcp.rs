@@ -1,5 +1,6 @@
 //! Two endpoints with TCP, and the strangers and proxies around them.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::net::SocketAddr;
@@ -377,5 +378,5 @@ fn attempts_to_reconnect_are_frequent_only_at_first() {
         (net.a.sockets.opened - before) / 2
     };
     let attempts = [T / 5, 10 * T, 10 * T].map(&mut attempts_within);
-    assert!(matches!(attempts, [4..=6, 10..=20, 9..=11]), "{attempts:?}");
+    assert_matches!(attempts, [4..=6, 10..=20, 9..=11], "{attempts:?}");
 }

@@ -1,5 +1,7 @@
 //! The files of snapshots.
 
+use std::assert_matches;
+
 use testkit::archive;
 
 use std::io::{self, Read};
@@ -119,11 +121,9 @@ fn a_changed_byte_in_a_snapshot_is_noticed() {
         flipped[place] ^= 1;
         for damaged in [&flipped, &whole[..place]] {
             memory.put("snapshots/9-2", damaged);
-            assert!(
-                matches!(
-                    snapshots.check(at(2, 9)),
-                    Err(StoreError::SnapshotDamaged(..))
-                ),
+            assert_matches!(
+                snapshots.check(at(2, 9)),
+                Err(StoreError::SnapshotDamaged(..)),
                 "byte {place}"
             );
         }
@@ -142,7 +142,7 @@ fn a_mixture_of_two_snapshots_is_thrown_away() {
         &[&first[..split], &second[split..]].concat(),
         None,
     );
-    assert!(matches!(mixed, Err(StoreError::SnapshotDamaged(..))));
+    assert_matches!(mixed, Err(StoreError::SnapshotDamaged(..)));
     assert!(memory.dir().list(FOLDER).unwrap().is_empty());
     receive(&receiver, &second, None).unwrap();
     assert_eq!(memory.durable()["snapshots/9-2"], second);

@@ -1,6 +1,8 @@
 //! Corrupt files. Either all acknowledged entries are read back unchanged, or the log fails to
 //! open.
 
+use std::assert_matches;
+
 use super::files::Faulty;
 use super::{Both, OpenError, Step, all_steps, open, write};
 
@@ -45,7 +47,7 @@ fn damage_to_an_entry_of_zeros_is_noticed() {
     let both = Both::after(&[zeros, Step::Mark]);
     let mut damaged = both.disk.files().clone();
     damaged.file(1)[1_000] = 1;
-    assert!(matches!(open(&damaged), Err(OpenError::Damaged(_))));
+    assert_matches!(open(&damaged), Err(OpenError::Damaged(_)));
 }
 
 /// A mark is written when a log is idle, so damage to the last entries is noticed from then on.
@@ -139,18 +141,15 @@ fn a_missing_file_is_noticed() {
     for number in 1..=3 {
         let mut damaged = files.clone();
         damaged.memory.files.remove(&number);
-        assert!(
-            matches!(open(&damaged), Err(OpenError::Damaged(_))),
-            "file {number}"
-        );
+        assert_matches!(open(&damaged), Err(OpenError::Damaged(_)), "file {number}");
     }
     // Two files have swapped names.
     let mut damaged = files.clone();
     let first = files.memory.files[&1].clone();
     let second = files.memory.files[&2].clone();
     damaged.memory.files.extend([(1, second), (2, first)]);
-    assert!(matches!(open(&damaged), Err(OpenError::Damaged(_))));
-    assert!(matches!(open(&Faulty::default()), Err(OpenError::Absent)));
+    assert_matches!(open(&damaged), Err(OpenError::Damaged(_)));
+    assert_matches!(open(&Faulty::default()), Err(OpenError::Absent));
 }
 
 /// If a data directory is copied to another node, two nodes would acknowledge entries on the
@@ -163,6 +162,6 @@ fn the_log_of_another_node_is_refused() {
         super::DiskLog::open(files(), cluster, raft_core::NodeId(node), <[u8]>::to_vec)
     };
     assert!(open("test", 7).is_ok());
-    assert!(matches!(open("test", 8), Err(OpenError::Damaged(_))));
-    assert!(matches!(open("tests", 7), Err(OpenError::Damaged(_))));
+    assert_matches!(open("test", 8), Err(OpenError::Damaged(_)));
+    assert_matches!(open("tests", 7), Err(OpenError::Damaged(_)));
 }

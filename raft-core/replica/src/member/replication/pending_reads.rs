@@ -93,6 +93,8 @@ impl PendingReads {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use raft_core::Term;
 
     use super::*;
@@ -120,7 +122,7 @@ mod tests {
 
         assert!(!reads.is_latest(&view, LEASE_END));
         let (token, input) = reads.begin(&view, LEASE_END);
-        assert!(matches!(input, Some(Input::Read(asked)) if asked == token));
+        assert_matches!(input, Some(Input::Read(asked)) if asked == token);
         assert!(!reads.is_ready(token));
     }
 

@@ -1,5 +1,7 @@
 //! In a busy cluster, work that no client waits for is batched, but only for one batch delay.
 
+use std::assert_matches;
+
 use super::*;
 
 const BATCH_DELAY: Duration = Duration::from_millis(5);
@@ -21,10 +23,10 @@ fn is_written_at_once(hosts: &mut Hosts, id: u64) -> bool {
 /// Lets a host sleep as long as it asks for.
 fn pause(hosts: &mut Hosts, id: u64) {
     let now = hosts.now;
-    assert!(matches!(
+    assert_matches!(
         hosts.host(id).member.next(|| now),
         Output::Wait(BATCH_DELAY)
-    ));
+    );
     hosts.now += BATCH_DELAY;
     settle(hosts);
 }
@@ -83,7 +85,7 @@ fn an_urgent_job_follows_after_a_pause_or_for_a_reader() {
         let mut hosts = busy();
         hosts.host(2).held = Some(Lane::Apply);
         assert!(is_written_at_once(&mut hosts, 1));
-        assert!(matches!(&*hosts.host(2).jobs, [job] if !job.is_urgent()));
+        assert_matches!(&*hosts.host(2).jobs, [job] if !job.is_urgent());
         hosts.cut.insert(2);
         if reads {
             hosts.host(2).member.handle(Input::Read(Token(1)));

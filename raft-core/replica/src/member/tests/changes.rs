@@ -1,5 +1,7 @@
 //! Membership commands that a follower forwards at the same time.
 
+use std::assert_matches;
+
 use super::*;
 
 /// Makes the requests on a follower without a pause between them, and returns its replies.
@@ -70,7 +72,7 @@ fn a_late_response_is_not_taken_for_that_of_a_later_command() {
     hosts.deliver(NodeId(1), NodeId(2), late);
     hosts.pass(STEP);
     let first = ask_all(&mut hosts, 2, &unknown);
-    assert!(matches!(first[..], [Step::Waiting(_)]), "{first:?}");
+    assert_matches!(first[..], [Step::Waiting(_)], "{first:?}");
 }
 
 /// The member checks its limit after each turn.

@@ -1,5 +1,6 @@
 //! A leader deletes many segments while all disks are slow.
 
+use std::assert_matches;
 use std::mem::take;
 
 use super::*;
@@ -66,7 +67,7 @@ fn a_leader_stays_while_its_deletion_advances_in_ci() {
 fn a_leader_whose_deletion_hangs_is_replaced_and_finishes_it_later_in_ci() {
     let mut hosts = before_a_long_deletion();
     (0..2 * times::HANG_TIMEOUTS).for_each(|_| sync_slowly(&mut hosts, &[2, 3]));
-    assert!(matches!(leader(&hosts), Some(NodeId(2 | 3))));
+    assert_matches!(leader(&hosts), Some(NodeId(2 | 3)));
     (1..=3).for_each(|id| hosts.host(id).held = None);
     hosts.write(2, "later");
     hosts.until(|hosts| hosts.text(1).contains("later") && hosts.log(1).bytes < 4 * SEGMENT);

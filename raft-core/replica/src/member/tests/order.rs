@@ -1,5 +1,7 @@
 //! The member waits for its jobs, however the driver's threads are scheduled.
 
+use std::assert_matches;
+
 use raft_core::Message;
 use raft_core::message::AppendResult;
 
@@ -215,7 +217,7 @@ fn nothing_is_written_after_an_error() {
     host.memory.content().sync_fails = false;
     let files = host.memory.files();
     hosts.pass(T);
-    assert!(matches!(hosts.host(1).end, Some(Err(Failure::Log(_)))));
+    assert_matches!(hosts.host(1).end, Some(Err(Failure::Log(_))));
     assert_eq!(hosts.host(1).memory.files(), files);
 }
 

@@ -1,6 +1,7 @@
 //! A member stops before a write that would break a precondition, and no packet leads to such a
 //! write.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -111,7 +112,7 @@ fn a_member_stops_before_it_installs_a_snapshot_from_before_its_commit_index() {
     member.carry_out(Next::CarryOut(install));
     hosts.pass(T);
     let end = &hosts.host(2).end;
-    assert!(matches!(end, Some(Err(Failure::Violation(_)))), "{end:?}");
+    assert_matches!(end, Some(Err(Failure::Violation(_))), "{end:?}");
     restart(&mut hosts, 2);
     assert_eq!(hosts.member(2).state().last_log(), before);
 }
@@ -153,7 +154,7 @@ fn another_violation_is_logged_once_and_stops_nothing() {
     let violation = inline.member().check().unwrap_err().to_string();
     assert!(violation.contains("before a message"), "{violation}");
     for _ in 0..3 {
-        assert!(matches!(inline.next(|| T), Output::Send { .. }));
+        assert_matches!(inline.next(|| T), Output::Send { .. });
     }
 }
 

@@ -1,5 +1,7 @@
 //! `verify` accepts exactly the directories from which a member starts.
 
+use std::assert_matches;
+
 use super::startup::FIRST_RELEASE;
 use super::*;
 
@@ -153,7 +155,7 @@ fn the_state_of_another_application_is_verified_by_its_checksums() {
 
     let [_, files] = histories();
     let found = verified(&files, Other(Vec::new())).unwrap().findings;
-    assert!(matches!(found[..], [Finding::OtherStateMachine(_)]));
+    assert_matches!(found[..], [Finding::OtherStateMachine(_)]);
     for name in files.keys().filter(|name| name.starts_with("snapshots/")) {
         let damaged = changed(&files, name, |content| *content.last_mut().unwrap() ^= 1);
         assert!(verified(&damaged, Other(Vec::new())).is_err());

@@ -1,5 +1,6 @@
 //! Options on the command line, in the environment and in the configuration file.
 
+use std::assert_matches;
 use std::fs;
 
 use raft_driver_mio::raft_core::NodeId;
@@ -403,7 +404,7 @@ fn is_accepted(hosts: &Hosts, command: &[&str]) -> bool {
     let mut command = raft(command);
     command.env("RAFT_CONFIG", hosts.path("node.toml"));
     let (status, _, words) = said(command.current_dir(hosts.dir.path()));
-    assert!(matches!(status, Some(0 | 1 | 78 | 125)), "{words}");
+    assert_matches!(status, Some(0 | 1 | 78 | 125), "{words}");
     status != Some(78)
 }
 

@@ -1,5 +1,6 @@
 //! Commands for a running node.
 
+use std::assert_matches;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
@@ -209,7 +210,7 @@ fn a_full_queue_of_connections_does_not_block_a_command() {
     let _queued = UnixStream::connect(dir.path().join(SOCKET_NAME)).expect("a place in the queue");
     for _ in 0..3 {
         let silent = client::ask_within(dir.path(), &Request::Status, timeout);
-        assert!(matches!(silent, Err(AskError::Silent { .. })), "{silent:?}");
+        assert_matches!(silent, Err(AskError::Silent { .. }), "{silent:?}");
     }
     match client::watch_within(dir.path(), timeout) {
         Err(AskError::Silent {

@@ -1,5 +1,6 @@
 //! `raft fence`: no lower term after a higher one.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
@@ -279,7 +280,7 @@ fn many_concurrent_commands_run_in_the_order_of_their_terms() {
         })
         .collect();
     for mut child in children {
-        assert!(matches!(child.wait(), Some(0 | 76)));
+        assert_matches!(child.wait(), Some(0 | 76));
     }
     let terms = fs::read_to_string(&log).expect("a log");
     let terms: Vec<u64> = terms

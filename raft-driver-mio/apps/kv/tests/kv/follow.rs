@@ -1,5 +1,6 @@
 //! Clients are notified of changes without polling.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use raft_kv::{Connection, Contact, Next};
@@ -194,7 +195,7 @@ fn clients_that_wait_on_a_member_without_contact_get_an_error() {
     member.run(&mut reader, "XREAD BLOCK 0 STREAMS changes: $");
     member.run(&mut subscriber, "HELLO 3\nSUBSCRIBE news");
     subscriber.receive(b"INCR a\n");
-    assert!(matches!(subscriber.next(&member.now), Next::Propose(_)));
+    assert_matches!(subscriber.next(&member.now), Next::Propose(_));
     let affected = [&mut reader, &mut subscriber, &mut other]
         .map(|connection| connection.cut_off(Refusal::NoLeader));
     assert_eq!(affected, [true, true, false]);

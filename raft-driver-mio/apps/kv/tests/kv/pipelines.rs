@@ -1,5 +1,7 @@
 //! Which commands share a log entry, and in which order they run.
 
+use std::assert_matches;
+
 use raft_kv::{Command, Next};
 use raft_replica::{CommandError, Refusal};
 
@@ -36,13 +38,13 @@ fn errors_say_whether_a_command_may_have_run() {
     let mut connection = member.connect();
     let refused = CommandError::Refused(Refusal::NoLeader);
     connection.receive(b"SET a 1\r\nSET b 1\r\nGET a\r\n");
-    assert!(matches!(connection.next(&member.now), Next::Propose(_)));
+    assert_matches!(connection.next(&member.now), Next::Propose(_));
     assert_eq!(connection.next(&member.now), Next::Wait);
     connection.answer(Err(CommandError::Unknown(None)));
     assert_eq!(connection.next(&member.now), Next::Read);
     connection.refuse(&refused);
     connection.receive(b"SET a 1\r\n");
-    assert!(matches!(connection.next(&member.now), Next::Propose(_)));
+    assert_matches!(connection.next(&member.now), Next::Propose(_));
     connection.answer(Err(refused));
     let replies = String::from_utf8_lossy(connection.output()).into_owned();
     let unknown = "-ERR the command may have run or not";

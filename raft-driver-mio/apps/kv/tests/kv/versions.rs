@@ -1,5 +1,7 @@
 //! A new store version takes effect at one entry, once all members support it.
 
+use std::assert_matches;
+
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use raft_kv::{Command, Next, Reply, Store};
 use raft_replica::{ApplyError, At, Replica, Session, Stamp, StateMachine, Storage};
@@ -142,10 +144,10 @@ fn an_unknown_command_or_field_stops_a_member_unless_the_field_is_empty() {
         apply(request_with("S", &[("new", 1)])),
         Err(ApplyError::UnknownPart { index, name })
     );
-    assert!(matches!(
+    assert_matches!(
         apply(request_with("Z", &[])),
         Err(ApplyError::Unreadable { .. })
-    ));
+    );
 }
 
 /// A later version may give a known command another meaning, so a member that applied it would
