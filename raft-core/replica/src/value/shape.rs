@@ -7,7 +7,7 @@ use std::{fmt, io};
 use serde::Serialize;
 
 use super::Hashing;
-use super::walk::{Fold, Group, Leaf};
+use super::fold::{Fold, Group, Leaf};
 use crate::collect::map_of;
 
 /// A value as serde sees it. As for running members, the order of maps and sets does not count, and

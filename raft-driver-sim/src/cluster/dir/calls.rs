@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use raft_replica::files::{Dir, File};
 
-use super::{Renaming, SimDir, split};
+use super::SimDir;
+use super::volume::{Renaming, split};
 
 impl SimDir {
     fn handle(&self, number: u64) -> Box<dyn File> {

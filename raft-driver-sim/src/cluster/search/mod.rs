@@ -37,7 +37,6 @@ use crate::{Check, CheckFailure};
 use fault::{Injection, KINDS, parse_plan, plan_text};
 use run::{Commands, Run};
 use scenario::Scenario;
-use scenarios::SCENARIOS;
 
 /// Runs a state machine through every scenario of the [search](crate::cluster::search), with every
 /// single fault at every point.
@@ -131,7 +130,7 @@ impl Search {
     /// A search for each scenario. Those with hosts that move need the feature `wire`.
     pub fn all() -> impl Iterator<Item = Search> {
         let is_built = |scenario: &&Scenario| !scenario.has_addresses || cfg!(feature = "wire");
-        SCENARIOS.iter().filter(is_built).map(|scenario| Search {
+        scenarios::all().filter(is_built).map(|scenario| Search {
             scenario,
             seed: 1,
             kinds: KINDS.to_vec(),
