@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::{At, Fingerprinter, StateMachine, Storage, WriteImage};
+use crate::{At, Fingerprinter, StateMachine, Storage, StorageKind, WriteImage};
 
 /// A transactional database that serves as its own snapshot. Wrap it in [`OnDisk`] to replicate it.
 ///
@@ -225,8 +225,8 @@ impl<D: Database> Storage for OnDisk<D> {
         self.0.holds_data()
     }
 
-    fn database(&self) -> Option<&dyn Transactions<D::Command, D::Answer>> {
-        Some(self)
+    fn storage_kind(&self) -> StorageKind<'_, D::Command, D::Answer> {
+        StorageKind::Database(self)
     }
 
     fn database_mut(&mut self) -> Option<&mut dyn Transactions<D::Command, D::Answer>> {

@@ -7,8 +7,8 @@ use raft_core::NodeId;
 use raft_core::config::ConfigError;
 use raft_replica::custom_encoding::Hashing;
 use raft_replica::{
-    At, Fingerprinter, InMemory, OnDisk, Replica, StateMachine, Storage, StoreImage, Transactions,
-    WriteImage,
+    At, Capture, Fingerprinter, OnDisk, Replica, StateMachine, Storage, StorageKind, StoreImage,
+    Transactions, WriteImage,
 };
 
 use super::database::{GARBAGE, SimDatabase};
@@ -127,13 +127,6 @@ impl Storage for AnyLedger {
         }
     }
 
-    fn verified_image(&self, dropped: &[String]) -> Option<StoreImage> {
-        match self {
-            AnyLedger::InMemory(state, ..) => state.verified_image(dropped),
-            AnyLedger::Database(_) => None,
-        }
-    }
-
     fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {
         match self {
             AnyLedger::InMemory(state, ..) => state.restore(image),
@@ -159,18 +152,7 @@ impl Storage for AnyLedger {
     }
 
     fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
-        self.pin_fingerprint_with(Hashing::Bitwise)
-    }
-
-    fn pin_fingerprint_with(&self, hashing: Hashing) -> io::Result<Option<Fingerprinter>> {
-        super::divergence::pin_fingerprint(self.ledger(), hashing)
-    }
-
-    fn in_memory(&self) -> Option<InMemory<'_>> {
-        match self {
-            AnyLedger::InMemory(.., Release::Unchecked) | AnyLedger::Database(_) => None,
-            AnyLedger::InMemory(state, ..) => state.in_memory(),
-        }
+        Ok(Some(self.pin(Hashing::Ordered)))
     }
 
     fn holds_data(&self) -> io::Result<Option<bool>> {
@@ -180,10 +162,13 @@ impl Storage for AnyLedger {
         }
     }
 
-    fn database(&self) -> Option<&dyn Transactions<Write, Receipt>> {
+    fn storage_kind(&self) -> StorageKind<'_, Write, Receipt> {
         match self {
-            AnyLedger::InMemory(..) => None,
-            AnyLedger::Database(database) => database.database(),
+            AnyLedger::InMemory(state, _, release) => match state.storage_kind().checked() {
+                Some(state) if *release != Release::Unchecked => StorageKind::Serde(self, state),
+                _ => StorageKind::Custom(self),
+            },
+            AnyLedger::Database(database) => database.storage_kind(),
         }
     }
 
@@ -191,6 +176,19 @@ impl Storage for AnyLedger {
         match self {
             AnyLedger::InMemory(..) => None,
             AnyLedger::Database(database) => database.database_mut(),
+        }
+    }
+}
+
+impl Capture for AnyLedger {
+    fn pin(&self, hashing: Hashing) -> Fingerprinter {
+        super::divergence::pin_fingerprint(self.ledger(), hashing)
+    }
+
+    fn verified_image(&self, dropped: &[String]) -> Option<StoreImage> {
+        match self {
+            AnyLedger::InMemory(state, ..) => state.verified_image(dropped),
+            AnyLedger::Database(_) => None,
         }
     }
 }

@@ -6,25 +6,18 @@
 //! the lowest bit of its fingerprint. A difference between fingerprints without this bit is a false
 //! report.
 
-use std::io;
-
 use raft_core::NodeId;
 use raft_replica::custom_encoding::Hashing;
 use raft_replica::member::{Compared, LogStatus};
-use raft_replica::{Fingerprinter, Storage};
+use raft_replica::{Capture, Fingerprinter};
 
 use super::ledger::Ledger;
 
-pub(super) fn pin_fingerprint(
-    ledger: &Ledger,
-    hashing: Hashing,
-) -> io::Result<Option<Fingerprinter>> {
+pub(super) fn pin_fingerprint(ledger: &Ledger, hashing: Hashing) -> Fingerprinter {
     let may_differ = u64::from(ledger.divergence().is_some());
+    let hash = ledger.pin(hashing);
     // Whatever the ledger holds, members that hash in different ways cause a false report.
-    let with_bit = |hash: Fingerprinter| -> Fingerprinter {
-        Box::new(move || Ok((hash()? ^ hashing as u64) << 1 | may_differ))
-    };
-    Ok(ledger.pin_fingerprint_with(hashing)?.map(with_bit))
+    Box::new(move || Ok((hash()? ^ hashing as u64) << 1 | may_differ))
 }
 
 pub(super) fn check_report(node: NodeId, log: &LogStatus) -> Result<(), String> {

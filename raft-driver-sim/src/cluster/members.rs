@@ -303,7 +303,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         let machine = self.process(node).machine();
         let is_database = machine
             .state()
-            .is_ok_and(|state| state.database().is_some());
+            .is_ok_and(|state| state.storage_kind().database().is_some());
         let applied = machine.applied();
         let files_before = self.disk(node).files_created();
         let disks = self.disks[node.0 as usize]

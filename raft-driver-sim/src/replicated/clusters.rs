@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use raft_core::NodeId;
-use raft_replica::custom_encoding::Hashing;
 use raft_replica::member::Lane;
 use raft_replica::{Refusal, Replica, Storage};
 
@@ -55,7 +54,7 @@ pub(super) enum Comparison {
 impl Comparison {
     pub(super) fn fingerprint(self, state: &impl Storage) -> io::Result<Option<u64>> {
         match self {
-            Comparison::AsMembers => match state.pin_fingerprint_with(Hashing::Ordered)? {
+            Comparison::AsMembers => match raft_replica::pin_for_comparison(state)? {
                 Some(hash) => hash().map(Some),
                 None => Ok(Some(hash(&written(state.image())?))),
             },

@@ -11,9 +11,8 @@ use std::io::{self, Read};
 use std::rc::Rc;
 
 use raft_core::{LogIndex, Term};
-use raft_replica::custom_encoding::Hashing;
 use raft_replica::{
-    At, Fingerprinter, StateMachine, Storage, StoreImage, Transactions, WriteImage,
+    At, Fingerprinter, StateMachine, Storage, StorageKind, Transactions, WriteImage,
 };
 
 use super::sequence::Step;
@@ -115,10 +114,6 @@ impl<S: Storage> Storage for Recorded<'_, S> {
         self.state.image()
     }
 
-    fn verified_image(&self, dropped: &[String]) -> Option<StoreImage> {
-        self.state.verified_image(dropped)
-    }
-
     fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {
         self.state.restore(image)
     }
@@ -135,10 +130,6 @@ impl<S: Storage> Storage for Recorded<'_, S> {
         self.state.pin_fingerprint()
     }
 
-    fn pin_fingerprint_with(&self, hashing: Hashing) -> io::Result<Option<Fingerprinter>> {
-        self.state.pin_fingerprint_with(hashing)
-    }
-
     fn save(&mut self, progress: &[u8]) -> io::Result<bool> {
         self.state.save(progress)
     }
@@ -151,12 +142,16 @@ impl<S: Storage> Storage for Recorded<'_, S> {
         self.state.holds_data()
     }
 
-    fn database(&self) -> Option<&dyn Transactions<S::Command, S::Answer>> {
-        self.state.database()
+    fn storage_kind(&self) -> StorageKind<'_, S::Command, S::Answer> {
+        match self.state.storage_kind() {
+            // Members do not check a recorded state for lost data.
+            StorageKind::Serde(state, _) => StorageKind::Custom(state),
+            kind => kind,
+        }
     }
 
     fn database_mut(&mut self) -> Option<&mut dyn Transactions<S::Command, S::Answer>> {
-        self.state.database()?;
+        self.state.database_mut()?;
         Some(self)
     }
 }
@@ -180,7 +175,8 @@ impl<S: Storage> Transactions<S::Command, S::Answer> for Recorded<'_, S> {
     }
 
     fn progress(&self) -> io::Result<BTreeMap<u64, Vec<u8>>> {
-        self.database().expect("it is a database").progress()
+        let database = self.storage_kind().database();
+        database.expect("it is a database").progress()
     }
 
     fn import(&mut self, from: &mut dyn Read, progress: &BTreeMap<u64, Vec<u8>>) -> io::Result<()> {
@@ -188,6 +184,6 @@ impl<S: Storage> Transactions<S::Command, S::Answer> for Recorded<'_, S> {
     }
 
     fn free_space(&self) -> Option<u64> {
-        self.database()?.free_space()
+        self.storage_kind().database()?.free_space()
     }
 }

@@ -7,15 +7,17 @@ use std::io::{self, Read};
 use raft_core::LogPosition;
 
 use super::{Durability, Replica};
+use crate::StateMachine;
 use crate::activity::Method;
 use crate::collect::map_of;
 use crate::database::Transactions;
 use crate::error::CHOOSE_INITIAL_STATE;
 use crate::image::ChunkReader;
 use crate::progress::AppliedState;
-use crate::storage::Storage;
+use crate::storage::{Storage, StorageKind};
 
-type Handle<'a, S> = &'a mut dyn Transactions<<S as crate::StateMachine>::Command, <S as crate::StateMachine>::Answer>;
+type Handle<'a, S> =
+    &'a mut dyn Transactions<<S as StateMachine>::Command, <S as StateMachine>::Answer>;
 
 fn database<S: Storage>(state: &mut S) -> io::Result<Handle<'_, S>> {
     let error = || io::Error::other("the state machine is not a database");
@@ -24,7 +26,8 @@ fn database<S: Storage>(state: &mut S) -> io::Result<Handle<'_, S>> {
 
 impl<S: Storage> Replica<S> {
     pub(crate) fn is_database(&self) -> bool {
-        self.state.0.as_ref().and_then(S::database).is_some()
+        let kind = self.state.0.as_ref().map(S::storage_kind);
+        matches!(kind, Some(StorageKind::Database(_)))
     }
 
     /// False if the database has no progress, or if its contents must not be used.

@@ -65,7 +65,11 @@ impl<S: Storage> Replica<S> {
     /// longer than `limit`.
     pub(crate) fn small_image(&self, limit: u64) -> io::Result<StoreImage> {
         self.check()?;
-        let state = self.state.in_memory().ok_or(io::ErrorKind::Unsupported)?;
+        let state = self
+            .state
+            .storage_kind()
+            .checked()
+            .ok_or(io::ErrorKind::Unsupported)?;
         self.call(Method::Image, |_| state.check_length(limit))?;
         let mut progress = self.progress.clone();
         progress.disk = self.disk();
@@ -80,7 +84,7 @@ impl<S: Storage> Replica<S> {
 
     fn image_with(&self, progress: &AppliedState<S::Answer>) -> io::Result<WriteImage> {
         self.check()?;
-        if self.state.in_memory().is_some() {
+        if self.state.storage_kind().checked().is_some() {
             // Only a stored image can be verified.
             let store = self.snapshot_with(progress)?;
             return Ok(Box::new(move |to| {
@@ -123,8 +127,13 @@ impl<S: Storage> Replica<S> {
 
     fn snapshot_with(&self, progress: &AppliedState<S::Answer>) -> io::Result<StoreImage> {
         self.check()?;
-        let Some(state) = self.call(Method::Image, |state| state.verified_image(&self.dropped))
-        else {
+        let capture = |state: &S| {
+            state
+                .storage_kind()
+                .capture()?
+                .verified_image(&self.dropped)
+        };
+        let Some(state) = self.call(Method::Image, capture) else {
             return self.unverified_image(progress).map(Self::checked);
         };
         let progress = self.with_writer(progress).write();
@@ -145,7 +154,7 @@ impl<S: Storage> Replica<S> {
                 .state
                 .0
                 .as_ref()
-                .is_some_and(|state| state.in_memory().is_some())
+                .is_some_and(|state| state.storage_kind().checked().is_some())
         {
             progress.to_mut().writer = Some(S::VERSION);
         }

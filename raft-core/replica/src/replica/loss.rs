@@ -48,7 +48,7 @@ impl<S: Storage> Replica<S> {
         let mut dropped = Vec::from_iter(dropped.iter().map(String::as_str));
         dropped.extend(S::DROPPED);
         self.call(Method::Restore, |state| {
-            let state = state.in_memory()?;
+            let state = state.storage_kind().checked()?;
             Some(state.lost_fields((&after_progress, tally), is_newer, &dropped))
         })
         .unwrap_or_default()

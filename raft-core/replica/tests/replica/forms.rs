@@ -58,7 +58,7 @@ fn golden_forms_of_a_state() {
         let mut written = Vec::new();
         let mut stored = Vec::new();
         state.image().unwrap()(&mut written).unwrap();
-        state.verified_image(&[]).unwrap()(&mut stored).unwrap();
+        raft_replica::Capture::verified_image(&state, &[]).unwrap()(&mut stored).unwrap();
         assert_eq!([written, stored], [released; 2]);
         assert_eq!(Files::decoder().unwrap()(&mut &*released).unwrap(), state);
     }

@@ -356,7 +356,7 @@ fn the_order_of_any_sequence_counts_in_a_flattened_variant() {
 }
 
 fn fingerprint(state: &impl Storage, hashing: Hashing) -> u64 {
-    state.pin_fingerprint_with(hashing).unwrap().unwrap()().unwrap()
+    state.storage_kind().capture().unwrap().pin(hashing)().unwrap()
 }
 
 #[test]

@@ -203,7 +203,7 @@ impl<P: Default, S: Storage> HoldsState for Running<'_, P, S> {
 
 impl<T: HoldsState> State for T {
     fn is_database(&self) -> bool {
-        self.state().0.database().is_some()
+        self.state().0.storage_kind().database().is_some()
     }
 
     fn export(&self) -> Result<Vec<u8>, String> {

@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 
-use raft_replica::Transactions;
 use raft_replica::member::Admin;
+use raft_replica::{StorageKind, Transactions};
 
 use super::*;
 
@@ -14,10 +14,10 @@ enum Program {
 }
 
 macro_rules! either {
-    ($program:expr, $it:ident => $call:expr) => {
+    ($program:expr, $inner:ident => $call:expr) => {
         match $program {
-            Program::Old($it) => $call,
-            Program::New($it) => $call,
+            Program::Old($inner) => $call,
+            Program::New($inner) => $call,
         }
     };
 }
@@ -56,8 +56,8 @@ impl Storage for Program {
         either!(self, inner => inner.holds_data())
     }
 
-    fn database(&self) -> Option<&dyn Transactions<u8, usize>> {
-        either!(self, inner => inner.database())
+    fn storage_kind(&self) -> StorageKind<'_, u8, usize> {
+        either!(self, inner => inner.storage_kind())
     }
 
     fn database_mut(&mut self) -> Option<&mut dyn Transactions<u8, usize>> {
