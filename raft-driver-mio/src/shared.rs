@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
@@ -51,19 +52,6 @@ struct Watched {
     /// The tasks that are waiting for a change, keyed by a unique number.
     tasks: BTreeMap<u64, Waker>,
     last_wait: u64,
-}
-
-/// Unregisters a task when its future is dropped.
-struct Wait<'a> {
-    shared: &'a Shared,
-    id: u64,
-}
-
-impl Drop for Wait<'_> {
-    fn drop(&mut self) {
-        // Drop the waker outside the lock: it may own a task whose own drop takes the lock.
-        let _waker = lock(&self.shared.watched).tasks.remove(&self.id);
-    }
 }
 
 /// The node's thread writes, other threads read.
@@ -342,21 +330,22 @@ impl Shared {
         self: Arc<Self>,
         find: impl Fn(&Status) -> Option<T>,
     ) -> Result<T, Stopped> {
-        let wait = {
+        let id = {
             let mut watched = lock(&self.watched);
             watched.last_wait += 1;
-            Wait {
-                shared: &self,
-                id: watched.last_wait,
-            }
+            watched.last_wait
         };
+        let _unregister = DropGuard::new(id, |id| {
+            // Drop the waker outside the lock: it may own a task whose own drop takes the lock.
+            let _waker = lock(&self.watched).tasks.remove(&id);
+        });
         poll_fn(|context| {
             let mut watched = lock(&self.watched);
             let found = find(&watched.status);
             if found.is_some() || watched.status.stopped {
                 return Poll::Ready(found.ok_or(Stopped));
             }
-            let _earlier = watched.tasks.insert(wait.id, context.waker().clone());
+            let _earlier = watched.tasks.insert(id, context.waker().clone());
             drop(watched);
             Poll::Pending
         })

@@ -24,10 +24,7 @@ pub fn encode<'a>(message: &Message, buffer: &'a mut [u8; MAX_LEN]) -> &'a [u8] 
 ///
 /// [`Malformed`] if `bytes` are not a message, or if bytes follow the message.
 pub fn decode(bytes: &[u8]) -> Result<Message, Malformed> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((message, [])) => Ok(message),
-        Ok(_) | Err(_) => Err(Malformed),
-    }
+    postcard::from_bytes_exact(bytes).map_err(|_| Malformed)
 }
 
 /// The bytes are not a message.

@@ -1,10 +1,14 @@
 //! Shared bytes, and the batches of entries that they hold. The log, the records, the packets and
 //! the applied commands all refer to one copy of each batch.
 
-#[cfg(not(target_has_atomic = "ptr"))]
-use alloc::rc::Rc as Arc;
-#[cfg(target_has_atomic = "ptr")]
-use alloc::sync::Arc;
+cfg_select! {
+    target_has_atomic = "ptr" => {
+        use alloc::sync::Arc;
+    }
+    _ => {
+        use alloc::rc::Rc as Arc;
+    }
+}
 use alloc::vec::Vec;
 use core::fmt;
 use core::hash::{Hash, Hasher};

@@ -180,10 +180,7 @@ fn decode<T: DeserializeOwned>(kind: u8, bytes: &[u8]) -> Result<(T, Identity), 
 }
 
 fn decode_whole<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((value, [])) => Ok(value),
-        Ok(_) | Err(_) => Err(DecodeError::Malformed),
-    }
+    postcard::from_bytes_exact(bytes).map_err(|_| DecodeError::Malformed)
 }
 
 /// Why bytes are not a [`Record`] or a [`Packet`].

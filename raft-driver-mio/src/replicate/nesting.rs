@@ -6,6 +6,7 @@
 //! works whatever the other threads do, or fails at once.
 
 use std::cell::RefCell;
+use std::mem::DropGuard;
 use std::sync::Arc;
 
 use raft_replica::Refusal;
@@ -35,15 +36,6 @@ fn with_entered<T>(work: impl FnOnce(&mut Vec<(Scope, Access)>) -> T) -> Option<
         .ok()
 }
 
-/// Leaves the innermost scope, even after a panic.
-struct Leave;
-
-impl Drop for Leave {
-    fn drop(&mut self) {
-        with_entered(Vec::pop);
-    }
-}
-
 impl Scope {
     pub(crate) fn of(node: &Requests) -> Scope {
         Scope(Arc::as_ptr(&node.wakeup).addr())
@@ -52,7 +44,10 @@ impl Scope {
     /// Runs the application's code, for which this thread holds the lock.
     pub(super) fn enter<T>(self, access: Access, work: impl FnOnce() -> T) -> T {
         with_entered(|entered| entered.push((self, access)));
-        let _leave = Leave;
+        // This leaves the scope even after a panic.
+        let _leave = DropGuard::new((), |()| {
+            with_entered(Vec::pop);
+        });
         work()
     }
 

@@ -1,12 +1,11 @@
-//! The system calls that rustix does not wrap. This is the only unsafe code of the binary.
+//! The system calls that have no safe wrapper. This is the only unsafe code of the binary.
 //!
 //! None installs a signal handler, and the kernel keeps no pointer that it would follow.
 #![expect(unsafe_code, reason = "no safe wrapper has these calls")]
 
 use std::ffi::c_int;
+use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
-use std::time::Duration;
-use std::{io, mem, ptr};
 
 use rustix::process::{Pid, Signal};
 
@@ -40,40 +39,4 @@ pub(crate) fn set_async_target(file: BorrowedFd<'_>, group: Pid, signal: Signal)
         check(unsafe { libc::fcntl(file, command, value) })?;
     }
     Ok(())
-}
-
-/// A timer on CLOCK_BOOTTIME that sends SIGCONT to this process, and so resumes it if it is
-/// suspended. It lasts until the process exits.
-pub(crate) struct ResumeTimer(libc::timer_t);
-
-impl ResumeTimer {
-    pub(crate) fn new() -> io::Result<ResumeTimer> {
-        // SAFETY: The struct consists of integers and raw pointers, for which zero is valid.
-        let mut event: libc::sigevent = unsafe { mem::zeroed() };
-        event.sigev_notify = libc::SIGEV_SIGNAL;
-        event.sigev_signo = libc::SIGCONT;
-        let mut id = ptr::null_mut();
-        // SAFETY: Both pointers refer to local variables of the right types, and are used only
-        // during the call. With SIGEV_SIGNAL, the C library starts no thread and calls no function.
-        check(unsafe { libc::timer_create(libc::CLOCK_BOOTTIME, &raw mut event, &raw mut id) })?;
-        Ok(ResumeTimer(id))
-    }
-
-    /// Lets it fire once, at this reading of the clock.
-    pub(crate) fn set(&self, at: Duration) -> io::Result<()> {
-        // SAFETY: The struct consists of integers, for which zero is valid.
-        let mut time: libc::itimerspec = unsafe { mem::zeroed() };
-        time.it_value.tv_sec = at.as_secs().try_into().unwrap_or(i32::MAX.into());
-        time.it_value.tv_nsec = at.subsec_nanos().cast_signed().into();
-        // SAFETY: The id comes from `timer_create`, and no timer is ever deleted. `time` is only
-        // read, and the last pointer may be null.
-        check(unsafe {
-            libc::timer_settime(
-                self.0,
-                libc::TIMER_ABSTIME,
-                &raw const time,
-                ptr::null_mut(),
-            )
-        })
-    }
 }

@@ -1,5 +1,7 @@
 //! Replies, and their encoding in RESP2 and RESP3.
 
+use core::fmt::NumBuffer;
+
 use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
@@ -129,16 +131,7 @@ impl Reply {
 /// Formats the digits directly, because `write!` is several times slower.
 fn write_number(output: &mut Vec<u8>, kind: u8, number: i64) {
     output.push(kind);
-    if number < 0 {
-        output.push(b'-');
-    }
-    let begin = output.len();
-    let mut rest = number.unsigned_abs();
-    while rest > 0 || output.len() == begin {
-        output.push(b'0' + (rest % 10) as u8);
-        rest /= 10;
-    }
-    output[begin..].reverse();
+    output.extend_from_slice(number.format_into(&mut NumBuffer::new()).as_bytes());
     output.extend_from_slice(b"\r\n");
 }
 

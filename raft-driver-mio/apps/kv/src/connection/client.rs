@@ -5,6 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use subtle::ConstantTimeEq;
+
 use crate::budget::Budget;
 use crate::bytes::Bytes;
 use crate::call::Call;
@@ -242,7 +244,8 @@ impl Client {
 
     fn log_in(&mut self, user: &[u8], password: &[u8]) -> Reply {
         let is_right = match &self.settings.password {
-            Some(expected) => constant_time_eq(expected.as_bytes(), password),
+            // Timing reveals nothing about the password except its length.
+            Some(expected) => expected.as_bytes().ct_eq(password).into(),
             None => true,
         };
         if user != b"default" || !is_right {
@@ -356,11 +359,4 @@ impl Client {
             self.memory()
         )
     }
-}
-
-/// Compares in constant time, so that timing reveals nothing about the password except its length.
-fn constant_time_eq(expected: &[u8], given: &[u8]) -> bool {
-    let pairs = expected.iter().zip(given);
-    let difference = pairs.fold(0, |difference, (a, b)| difference | (a ^ b));
-    expected.len() == given.len() && difference == 0
 }
