@@ -38,7 +38,7 @@ fn draw(arguments: &[String]) -> Result<Option<String>, String> {
     let target = TARGETS.iter().find(|target| target.name == name);
     let record = target
         .and_then(|target| target.record)
-        .ok_or_else(|| format!("{name}: choose the target node, cluster or figure2"))?;
+        .ok_or_else(|| format!("{name}: choose the target step, cluster or figure2"))?;
     let bytes = fs::read(file).map_err(|error| format!("{file}: {error}"))?;
     let mut recording = record(&bytes).ok_or_else(|| format!("{file}: the input makes no node"))?;
     recording.header.title = Some(format!("Fuzz target {name}, {file}"));

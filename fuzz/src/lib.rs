@@ -7,7 +7,7 @@
 //! | target | input | checks |
 //! |---|---|---|
 //! | `member` | a schedule of packets, jobs and faults for whole members, or forged packets, or damaged files | see its module |
-//! | `node` | one node with any configuration, stored state and log, any events from any sender, any raised terms and learned commits, and crashes between any two actions | no panic, bounded state, the node's invariants, and one durable vote per term. The engine under `Node` and the member carries out the actions of the bare state machine in a safe order, and its timers and lease are exact |
+//! | `step` | one node with any configuration, stored state and log, any events from any sender, any raised terms and learned commits, and crashes between any two actions | no panic, bounded state, the node's invariants, and one durable vote per term. The engine under `Node` and the member carries out the actions of the bare state machine in a safe order, and its timers and lease are exact |
 //! | `cluster` | 1 to 5 nodes in the simulator, with or without a log. The input chooses all faults, snapshots and membership changes | the simulator's invariants, including leases, and with a log the proved specification. After the last fault, a leader is elected and all members apply a new command |
 //! | `driver` | three or five copies of the key/value example's loop and storage around `Node`. The input chooses all requests and faults | those of `check_driver`, and the proved specification |
 //! | `figure2` | 1 to 5 nodes of plain Raft with a log. Messages arrive in any order, repeatedly or never | a model of the paper's Figure 2 sends the same messages, and reaches the same terms, votes, logs and committed entries |
@@ -36,11 +36,11 @@ pub mod log;
 pub mod loss;
 pub mod member;
 mod message;
-pub mod node;
 mod number;
 mod picture;
 pub mod records;
 pub mod state_file;
+pub mod step;
 pub mod tcp;
 
 use arbitrary::{Arbitrary, Unstructured};
@@ -64,7 +64,7 @@ pub struct Target {
 
 /// All targets.
 pub const TARGETS: [Target; 17] = [
-    scene::<node::Run>("node"),
+    scene::<step::Run>("step"),
     scene::<cluster::Run>("cluster"),
     scene::<figure2::Run>("figure2"),
     other("driver", |bytes| {

@@ -142,13 +142,13 @@ macro_rules! tests {
     };
 }
 
-tests! { node cluster figure2 driver records frame tcp state_file log protocol commands scripts decoders backup image loss member }
+tests! { step cluster figure2 driver records frame tcp state_file log protocol commands scripts decoders backup image loss member }
 
 /// When the format of an input changes, the committed ones may do nothing any more.
 #[test]
 fn the_committed_inputs_replicate() {
     let all = BTreeSet::from(["append", "commit", "cut", "members", "snapshot"]);
-    assert_eq!(changes_of_logs("node"), all);
+    assert_eq!(changes_of_logs("step"), all);
     assert_eq!(changes_of_logs("cluster"), all);
     let plain = BTreeSet::from(["append", "commit", "cut"]);
     assert_eq!(changes_of_logs("figure2"), plain);
