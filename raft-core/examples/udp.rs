@@ -82,17 +82,7 @@ fn run() -> Result<(), Box<dyn Error>> {
                     let _ = socket.send_to(wire::encode(&message, &mut buffer), address(to));
                 }
                 Action::Timer(timer) => timers.carry_out(&timer, Instant::now()),
-                Action::Leadership(Leadership::Gained { term, .. }) => {
-                    println!("node {id} leads in term {term}");
-                }
-                Action::Leadership(Leadership::Lost { .. }) => println!("node {id} steps down"),
-                Action::Report(Report::Transition {
-                    reason: TransitionReason::Heartbeat,
-                    leader: Some(leader),
-                    term,
-                    ..
-                }) => println!("node {id} follows node {leader} in term {term}"),
-                Action::Leadership(_) | Action::Report(_) => {}
+                Action::Leadership(_) | Action::Report(_) => announce(id, action),
                 Action::Log(_) => unreachable!("a node from `Raft::restore` has no log"),
             }
         }
@@ -124,6 +114,23 @@ fn run() -> Result<(), Box<dyn Error>> {
             }
         };
         actions = raft.step(event);
+    }
+}
+
+/// Prints the changes of leadership.
+fn announce(id: NodeId, action: Action) {
+    match action {
+        Action::Leadership(Leadership::Gained { term, .. }) => {
+            println!("node {id} leads in term {term}");
+        }
+        Action::Leadership(Leadership::Lost { .. }) => println!("node {id} steps down"),
+        Action::Report(Report::Transition {
+            reason: TransitionReason::Heartbeat,
+            leader: Some(leader),
+            term,
+            ..
+        }) => println!("node {id} follows node {leader} in term {term}"),
+        _ => {}
     }
 }
 

@@ -1,5 +1,7 @@
 //! Builds a node's status from the member and the network.
 
+use std::net::SocketAddr;
+
 use raft_net::Peer;
 use raft_replica::member::{Member, Timings, snake_case};
 
@@ -19,14 +21,8 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         Some(peer) => peer.address,
         None => (id == config.id()).then_some(network.listen),
     };
-    for own in stats
-        .log
-        .iter_mut()
-        .flat_map(|log| &mut log.members)
-        .filter(|status| status.id == config.id())
-    {
-        own.address
-            .get_or_insert_with(|| network.listen.to_string());
+    if let Some(log) = &mut stats.log {
+        add_own_address(log, config.id(), network.listen);
     }
     // Even an idle peer sends a datagram at least every three election timeouts.
     let is_heard = |id| {
@@ -85,6 +81,13 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         conditions: stats.conditions,
         log: stats.log,
         ..Status::default()
+    }
+}
+
+/// Shows the listening address if the log has none for this node.
+fn add_own_address(log: &mut LogStatus, id: NodeId, listen: SocketAddr) {
+    for own in log.members.iter_mut().filter(|member| member.id == id) {
+        own.address.get_or_insert_with(|| listen.to_string());
     }
 }
 

@@ -76,7 +76,13 @@ fn dropping_a_query_interrupts_only_its_own_sql() {
             "5000"
         );
     }
+}
 
+#[test]
+fn dropping_a_finished_query_does_not_interrupt_the_next_user_of_its_connection() {
+    let cluster = Cluster::new();
+    let db = Db::open(cluster.alone("db")).unwrap();
+    db.migrate(&[SCHEMA]).unwrap();
     // This one has returned its connection to the pool, but nobody has taken its result.
     let (release, released) = channel::<()>();
     let marked = "SELECT 'marked'";

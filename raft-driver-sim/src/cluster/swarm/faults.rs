@@ -54,6 +54,7 @@ impl Run<'_> {
             }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each fault")]
     pub(super) fn inject(&mut self, node: NodeId, fault: Fault) -> Result<(), Failure> {
         let cluster = &mut self.cluster;
         match fault {
@@ -97,8 +98,8 @@ impl Run<'_> {
             Fault::SlowSyncs(syncs) => self.slow_down(&[node], syncs),
             Fault::SlowSyncsOfAll(syncs) => self.slow_down(&self.machines(), syncs),
             Fault::LongRoundTrips(percent) => self.lengthen_round_trips(&[node], percent),
-            Fault::LongRoundTripsOfAll(round_trip) => {
-                self.lengthen_round_trips(&self.machines(), round_trip)
+            Fault::LongRoundTripsOfAll(percent) => {
+                self.lengthen_round_trips(&self.machines(), percent)
             }
             Fault::Starve(period) => cluster.throttle(node, period / 4, period),
             Fault::DiskFull(bytes) => cluster.disk(node).fill(bytes),

@@ -181,18 +181,15 @@ pub(super) fn reason(
                 .incarnation
                 .is_some_and(|incarnation| incarnation.leaving != Some(Leaving::Removed))
         };
-        return Some(
-            match (
-                find(&knows_this_id),
-                find(&|handshake| handshake.disk_identity.cluster_id.is_some()),
-            ) {
-                (_, Some(_)) if scales && best.is_some() => Reason::Joining,
-                (Some(_), _) => Reason::Rejoining,
-                (None, Some(_)) if is_replica => Reason::ReplicaNotAdded(cx.id),
-                (None, Some(_)) => Reason::NotAMember(cx.id),
-                (None, None) => Reason::NoClusterId,
-            },
-        );
+        let has_cluster_id = |handshake: &Handshake| handshake.disk_identity.cluster_id.is_some();
+        let reason = match (find(&knows_this_id), find(&has_cluster_id)) {
+            (_, Some(_)) if scales && best.is_some() => Reason::Joining,
+            (Some(_), _) => Reason::Rejoining,
+            (None, Some(_)) if is_replica => Reason::ReplicaNotAdded(cx.id),
+            (None, Some(_)) => Reason::NotAMember(cx.id),
+            (None, None) => Reason::NoClusterId,
+        };
+        return Some(reason);
     }
     let listed = initial_ids(cx, own);
     if let Some(id) = waiting_copy(cx, &listed) {

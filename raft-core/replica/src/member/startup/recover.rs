@@ -106,11 +106,8 @@ fn recover_as(
     confirm: impl FnOnce(&Survivor) -> bool,
 ) -> Result<bool, OpenError> {
     let (cluster, id) = StateFile::owner(&*dir)?;
-    let settings = Settings::new(
-        &cluster,
-        Config::new(id, Options::default())?,
-        Start::Restart,
-    );
+    let config = Config::new(id, Options::default())?;
+    let settings = Settings::new(&cluster, config, Start::Restart);
     let (files, entries) = Opening::with_log(&settings, Arc::clone(&dir), &mut || rng.next_u64())?;
     let term = files.state.state().current_term;
     let cluster_id = rng.next_u64() ^ salt(&[id.0, term.0, unix.as_nanos() as u64]);
@@ -165,10 +162,9 @@ fn recover_as(
     state.persist(&raised)?;
     remove_damaged_record(&*dir)?;
     let failed = StoreError::io("write", &folder);
-    if actions
-        .iter()
-        .any(|action| matches!(action, Action::Log(LogAction::InstallSnapshot { .. })))
-    {
+    let installs =
+        |action: &Action| matches!(action, Action::Log(LogAction::InstallSnapshot { .. }));
+    if actions.iter().any(installs) {
         // The log ends before the snapshot.
         log.install(last, members).map_err(&failed)?;
     }

@@ -108,17 +108,20 @@ impl Counters {
                 debug!(event = "lease_too_long", node, leader = leader.0);
                 cx.warn_of_drop("lease_too_long", Some(leader));
             }
-            Report::EntriesLost { follower } => {
-                // The core repeats this report with each response of the follower.
-                let loss = Some((follower, term));
-                if std::mem::replace(&mut self.latest_loss, loss) != loss {
-                    let remedy = "its disk is damaged or an old copy: start it with Start::Auto, or replace it (Handle::replace_member)";
-                    warn!(event = "entries_lost", node, follower = follower.0, remedy);
-                }
-            }
+            Report::EntriesLost { follower } => self.entries_lost(follower, term),
             // The code that made the request handles its refusal.
             Report::ProposalRefused { .. } | Report::ChangeRefused { .. } => {}
             Report::Dropped { from, kind, reason } => self.drop(from, kind, reason, cx),
+        }
+    }
+
+    fn entries_lost(&mut self, follower: NodeId, term: Term) {
+        let node = self.node.0;
+        // The core repeats this report with each response of the follower.
+        let loss = Some((follower, term));
+        if std::mem::replace(&mut self.latest_loss, loss) != loss {
+            let remedy = "its disk is damaged or an old copy: start it with Start::Auto, or replace it (Handle::replace_member)";
+            warn!(event = "entries_lost", node, follower = follower.0, remedy);
         }
     }
 

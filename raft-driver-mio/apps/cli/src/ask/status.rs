@@ -165,50 +165,7 @@ fn describe(status: &Status) -> String {
         text += &format!("  health check: {}\n", describe_health(health));
     }
     if let Some(log) = &status.log {
-        text += &format!("  log: {}\n", describe_log(log));
-        if let Some(sentence) = overview::describe_versions(log) {
-            text += &format!("  {sentence}\n");
-        }
-        if log.rehearsal {
-            text += "  this cluster is a rehearsal, which was made from a copy\n";
-        }
-        let own = log
-            .members
-            .iter()
-            .find(|member| member.id == status.node_id);
-        if own.is_some_and(|status| status.learner) {
-            text += "  this node is a read replica\n";
-        }
-        if let Some(sentence) = &log.waits_for {
-            text += &format!("  not ready: {sentence}\n");
-        } else if status.conditions.contains(&Condition::WrongState) {
-            text += &format!("  not ready: it {}\n", Condition::WrongState);
-        } else if let Some(own) = own
-            && let (Some(false), Some(lag @ 1..)) = (own.caught_up, own.lacks)
-        {
-            text += &format!("  not ready: it lags {lag} entries behind the leader\n");
-        }
-        if let Some(cause) = log.cannot_commit {
-            text += &format!(
-                "  cannot commit: {cause}: {}\n",
-                log.remedy(cause, status.tcp)
-            );
-        }
-        if !log.differing.is_empty() {
-            let sentence = verdict::describe_differing(&log.differing);
-            text += &format!("  {sentence} (see raft compare)\n");
-        }
-        for id in &log.unreachable {
-            let remedy = if status.tcp {
-                CHECK_TCP
-            } else {
-                "allow UDP between all voters, or use Settings::tcp"
-            };
-            text += &format!("  this node does not hear node {id}: {remedy}\n");
-        }
-        if let Some(sentence) = &log.cannot_export {
-            text += &format!("  cannot export its database: {sentence}\n");
-        }
+        text += &describe_replication(status, log);
     }
     if let Some(seconds) = status.needed_election_timeout_seconds {
         text += &format!("  {}\n", verdict::describe_slow_links(seconds));
@@ -223,6 +180,55 @@ fn describe(status: &Status) -> String {
     let dropped = status.dropped.iter();
     for (reason, count) in dropped.filter(|(reason, _)| !NORMAL_DROPS.contains(&reason.as_str())) {
         text += &format!("  dropped {reason}: {count} since the start (see the log)\n");
+    }
+    text
+}
+
+/// Formats one line for the log, and one for each of its problems.
+fn describe_replication(status: &Status, log: &LogStatus) -> String {
+    let mut text = format!("  log: {}\n", describe_log(log));
+    if let Some(sentence) = overview::describe_versions(log) {
+        text += &format!("  {sentence}\n");
+    }
+    if log.rehearsal {
+        text += "  this cluster is a rehearsal, which was made from a copy\n";
+    }
+    let own = log
+        .members
+        .iter()
+        .find(|member| member.id == status.node_id);
+    if own.is_some_and(|member| member.learner) {
+        text += "  this node is a read replica\n";
+    }
+    if let Some(sentence) = &log.waits_for {
+        text += &format!("  not ready: {sentence}\n");
+    } else if status.conditions.contains(&Condition::WrongState) {
+        text += &format!("  not ready: it {}\n", Condition::WrongState);
+    } else if let Some(own) = own
+        && let (Some(false), Some(lag @ 1..)) = (own.caught_up, own.lacks)
+    {
+        text += &format!("  not ready: it lags {lag} entries behind the leader\n");
+    }
+    if let Some(cause) = log.cannot_commit {
+        text += &format!(
+            "  cannot commit: {cause}: {}\n",
+            log.remedy(cause, status.tcp)
+        );
+    }
+    if !log.differing.is_empty() {
+        let sentence = verdict::describe_differing(&log.differing);
+        text += &format!("  {sentence} (see raft compare)\n");
+    }
+    for id in &log.unreachable {
+        let remedy = if status.tcp {
+            CHECK_TCP
+        } else {
+            "allow UDP between all voters, or use Settings::tcp"
+        };
+        text += &format!("  this node does not hear node {id}: {remedy}\n");
+    }
+    if let Some(sentence) = &log.cannot_export {
+        text += &format!("  cannot export its database: {sentence}\n");
     }
     text
 }

@@ -103,14 +103,7 @@ pub(crate) fn start(
     variables::warn_about_unknown(settings.id);
     let _starting = systemd::feed_watchdog_while_starting().map_err(thread)?;
     late_address::wait(options, &mut settings, if_missing)?;
-    let http_failed = |error| {
-        let address = options.http.as_ref().map(ToString::to_string);
-        let address = address.unwrap_or_default();
-        refuse(
-            format!("http: {address}: {error}: use a free port on this host"),
-            1,
-        )
-    };
+    let http_failed = |error| http_refusal(options, &error);
     // Bind the ports before the node creates any file.
     let http = options
         .http
@@ -168,6 +161,13 @@ pub(crate) fn start(
         restores,
         log,
     })
+}
+
+fn http_refusal(options: &Options, error: &io::Error) -> Refusal {
+    let address = options.http.as_ref().map(ToString::to_string);
+    let address = address.unwrap_or_default();
+    let error = format!("http: {address}: {error}: use a free port on this host");
+    Refusal { error, status: 1 }
 }
 
 fn not_started(error: &StartError, replacement_steps: &str) -> Refusal {
