@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 
+use raft_core::NodeId;
 use raft_net::Peer;
 use raft_replica::member::{Member, Timings, snake_case};
 
 use super::network::Network;
 use crate::clock::Instant;
-use crate::status::{Leadership, Lost, PeerStatus, Status};
+use crate::status::{Leadership, LogStatus, Lost, PeerStatus, Status};
 
 /// Collects the parts of the status that only the node's thread can access.
 pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Timings) -> Status {

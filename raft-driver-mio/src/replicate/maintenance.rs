@@ -11,9 +11,9 @@ use crate::command::Command;
 
 /// # Maintenance
 impl<S: Storage> Replicated<S> {
-    /// Writes the state to a file for [`restore`](super::restore), and returns the index of the last entry that it
-    /// covers. The backup includes every command that completed before this call. Commands are
-    /// blocked only while the [image](Storage::image) is taken.
+    /// Writes the state to a file for [`restore`](super::restore), and returns the index of the
+    /// last entry that it covers. The backup includes every command that completed before this
+    /// call. Commands are blocked only while the [image](Storage::image) is taken.
     ///
     /// The calling thread writes the file with mode 0600, syncs it and verifies it. Only then does
     /// it replace an existing file. If this member's state

@@ -114,8 +114,9 @@ impl<S: Storage> Replicated<S> {
     ///
     /// # Errors
     ///
-    /// [`Refusal::Stopped`] if the state machine has panicked, and [`failure`](crate::Handle::failure)
-    /// reports where. [`Refusal::Nested`] inside one of its methods.
+    /// [`Refusal::Stopped`] if the state machine has panicked, and
+    /// [`failure`](crate::Handle::failure) reports where. [`Refusal::Nested`] inside one of its
+    /// methods.
     pub fn try_peek<T>(&self, look: impl FnOnce(&S) -> T) -> Result<T, Refusal> {
         self.shared.peek(look)
     }

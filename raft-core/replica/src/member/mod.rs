@@ -17,7 +17,7 @@
 //! follow one rule:
 //!
 //! > Carry out the outputs in order. Run the jobs of each [`Lane`] in order, and return each
-//! [`Done`] to the member.
+//! > [`Done`] to the member.
 //!
 //! The member does all the waiting. For example, it sends no vote before the vote is durable, and
 //! deletes no entry before a snapshot covers it. So it is safe whichever threads run the lanes, and

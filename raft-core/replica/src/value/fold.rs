@@ -31,6 +31,14 @@ pub(super) trait Fold: Sized {
     fn some(self) -> Self;
     fn begin(group: Group) -> Self;
     fn push(&mut self, group: Group, key: Option<Self>, value: Self);
+    /// Pushes an item of a list of bytes.
+    fn push_byte(&mut self, group: Group, byte: u8) {
+        self.push(
+            group,
+            None,
+            Self::leaf(Leaf::Unsigned(byte.into()), Hashing::Bitwise),
+        );
+    }
     /// Makes an empty value differ from the empty values of other kinds.
     fn of_kind(self, _kind: u8) -> Self {
         self

@@ -4,8 +4,9 @@ use std::any::type_name;
 
 use serde::ser::{self, Serialize};
 
-use super::{Name, Walk, WalkError};
+use super::{INTEGER, Name, Walk, WalkError};
 use crate::encoding::encode;
+use crate::value::fingerprint::mix;
 use crate::value::fold::{Fold, Group, Leaf};
 
 pub(super) struct Container<'a, F> {
@@ -23,6 +24,20 @@ impl<F: Fold> Container<'_, F> {
         let value = self.walk.fold(value)?;
         self.folded.push(self.group, self.key.take(), value);
         Ok(())
+    }
+
+    #[inline]
+    pub(super) fn push_bytes(&mut self, bytes: impl Iterator<Item = u8>) {
+        // Local variables stay in registers.
+        let group = self.group;
+        let mut folded = std::mem::replace(&mut self.folded, F::begin(group));
+        let mut outline = self.walk.outline;
+        for byte in bytes {
+            folded.push_byte(group, byte);
+            outline = outline.wrapping_add(mix(0, INTEGER.into()));
+        }
+        self.walk.outline = outline;
+        self.folded = folded;
     }
 
     fn field(&mut self, name: Name, value: &(impl Serialize + ?Sized)) -> Result<(), WalkError> {

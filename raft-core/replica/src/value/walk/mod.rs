@@ -1,6 +1,7 @@
 //! A serializer that visits every part of a value and folds the parts into a fingerprint or a
 //! shape.
 
+mod byte;
 mod container;
 mod part;
 
@@ -36,6 +37,9 @@ impl ser::Error for WalkError {
         WalkError::Other(message.to_string())
     }
 }
+
+/// The kind of an integer in an [outline](Walk::outline).
+const INTEGER: u8 = b'i';
 
 /// The depth beyond which the plain form may exceed the decoder's recursion limit.
 const ROUND_TRIP_DEPTH: usize = 1_000;
@@ -162,5 +166,32 @@ impl Walk {
             blame::record(fields, name, hash, self.doubts.get() > doubts);
         }
         folded
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::value::fingerprint::Fingerprint;
+
+    fn walked(value: &impl Serialize, keeps_order: bool) -> (Fingerprint, u64) {
+        let mut walk = Walk::new(8);
+        walk.keeps_order = keeps_order;
+        let fingerprint = walk.fold(value).unwrap();
+        (fingerprint, walk.outline)
+    }
+
+    #[test]
+    fn bytes_count_like_wider_numbers() {
+        let bytes = Vec::from_iter((0..=u8::MAX).rev().chain(0..=u8::MAX));
+        let numbers = Vec::from_iter(bytes.iter().copied().map(u16::from));
+        for keeps_order in [false, true] {
+            assert_eq!(walked(&bytes, keeps_order), walked(&numbers, keeps_order));
+        }
+        let bytes = BTreeSet::from_iter(bytes);
+        let numbers = BTreeSet::from_iter(numbers);
+        assert_eq!(walked(&bytes, true), walked(&numbers, true));
     }
 }

@@ -5,8 +5,9 @@ use std::marker::PhantomData;
 
 use serde::ser::{Serialize, Serializer};
 
+use super::byte::Byte;
 use super::container::Container;
-use super::{Name, Walk, WalkError};
+use super::{INTEGER, Name, Walk, WalkError};
 use crate::value::fold::{Fold, Group, Leaf};
 use crate::value::{Hashing, lists};
 
@@ -43,7 +44,7 @@ impl<'a, F: Fold> Part<'a, F> {
         let kind = match leaf {
             Leaf::Unit | Leaf::None => return Ok(F::leaf(leaf, hashing)),
             Leaf::Bool(_) => b'b',
-            Leaf::Signed(_) | Leaf::Unsigned(_) => b'i',
+            Leaf::Signed(_) | Leaf::Unsigned(_) => INTEGER,
             Leaf::Float(_) => b'f',
             Leaf::Text(_) | Leaf::Bytes(_) => b't',
         };
@@ -219,10 +220,8 @@ impl<'a, F: Fold> Serializer for Part<'a, F> {
             container.push(&item)?;
             if type_name::<I::Item>() == "&u8" {
                 // The first byte has passed the check of the depth, which costs more than the hash.
-                for byte in &mut items {
-                    let byte = byte.serialize(Part::new(container.walk, ""))?;
-                    container.folded.push(group, None, byte);
-                }
+                container.push_bytes(items.map(Byte::of));
+                break;
             }
         }
         Ok(container.finish())
