@@ -124,8 +124,16 @@ impl<'de> Visitor<'de> for Recorder {
     }
 
     scalars! {
-        visit_unit() Unit, visit_none() None, visit_bool(value: bool) Bool, visit_i64(value: i64) I64, visit_u64(value: u64) U64,
-        visit_i128(value: i128) I128, visit_u128(value: u128) U128, visit_f64(value: f64) F64, visit_str(value: &str) Text, visit_bytes(value: &[u8]) Bytes,
+        visit_unit() Unit,
+        visit_none() None,
+        visit_bool(value: bool) Bool,
+        visit_i64(value: i64) I64,
+        visit_u64(value: u64) U64,
+        visit_i128(value: i128) I128,
+        visit_u128(value: u128) U128,
+        visit_f64(value: f64) F64,
+        visit_str(value: &str) Text,
+        visit_bytes(value: &[u8]) Bytes,
     }
 
     fn visit_some<D: Deserializer<'de>>(self, from: D) -> Result<Tree, D::Error> {

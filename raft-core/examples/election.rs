@@ -45,10 +45,9 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
             Some(_) => continue,
             None => {
                 let all = nodes.iter_mut();
-                let set = all.filter_map(|(id, (_, deadlines))| {
-                    Some((deadlines.earliest()?, *id, deadlines))
-                });
-                let (due, id, timers) = set.min_by_key(|timer| timer.0).ok_or("no timer")?;
+                let set =
+                    all.filter_map(|(id, (_, timers))| Some((timers.earliest()?, id, timers)));
+                let (due, &id, timers) = set.min_by_key(|(due, ..)| *due).ok_or("no timer")?;
                 now = due;
                 (id, timers.expire(now).ok_or("no timer")?)
             }

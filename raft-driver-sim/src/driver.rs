@@ -43,11 +43,11 @@
 //! new file at each sync.
 //!
 //! ```
-//! use std::time::Duration;
 //! use raft_core::state::State;
 //! use raft_core::{Failure, Next, Node, NodeId, Packet, Record};
 //! use raft_driver_sim::check_driver;
 //! use raft_driver_sim::driver::{Dir, Driver, Error, Job, Output, Reply, Request, SimDir, Start};
+//! use std::time::Duration;
 //!
 //! struct Service {
 //!     /// A ticket is the id of the request, and whether it is a read.
@@ -62,8 +62,9 @@
 //!         b"[]".to_vec()
 //!     }
 //!
-//!     fn start(Start { config, limits, seed, first, disk, .. }: Start) -> Result<Self, Error> {
-//!         let mut records = Vec::from_iter(first);
+//!     fn start(start: Start) -> Result<Self, Error> {
+//!         let disk = start.disk;
+//!         let mut records = Vec::from_iter(start.first);
 //!         if records.is_empty() {
 //!             let file = disk.open("records")?;
 //!             let mut bytes = vec![0; file.length()? as usize];
@@ -72,7 +73,12 @@
 //!                 records.push(Record::decode(&record)?);
 //!             }
 //!         }
-//!         Ok(Service { node: Node::restore(config, limits, seed, records)?, list: Vec::new(), records: Vec::new(), disk })
+//!         Ok(Service {
+//!             node: Node::restore(start.config, start.limits, start.seed, records)?,
+//!             list: Vec::new(),
+//!             records: Vec::new(),
+//!             disk,
+//!         })
 //!     }
 //!
 //!     fn receive(&mut self, from: NodeId, packet: Packet) {
@@ -83,7 +89,9 @@
 //!         match request {
 //!             Request::Append(number) => self.node.propose(&number.to_le_bytes(), (id, false)),
 //!             Request::Read => self.node.read((id, true)),
-//!             Request::AddVoter(node, address) => self.node.add_voter(node, &address, (id, false)),
+//!             Request::AddVoter(node, address) => {
+//!                 self.node.add_voter(node, &address, (id, false))
+//!             }
 //!             Request::Remove(node) => self.node.remove(node, (id, false)),
 //!         }
 //!     }
@@ -93,7 +101,8 @@
 //!             Next::Write(record) => self.records.push(record.encode()),
 //!             Next::Rewrite(record) => self.records = vec![record.encode()],
 //!             Next::Sync => {
-//!                 let (disk, bytes) = (self.disk.clone(), rmp_serde::to_vec(&self.records)?);
+//!                 let disk = self.disk.clone();
+//!                 let bytes = rmp_serde::to_vec(&self.records)?;
 //!                 let store = move || {
 //!                     let file = disk.create("new")?;
 //!                     file.write_at(0, &bytes)?;
@@ -101,18 +110,32 @@
 //!                     disk.rename("new", "records")?;
 //!                     Ok(disk.sync("")?)
 //!                 };
-//!                 return Ok(Some(Output::Spawn(Job::new(store, |service: &mut Self, ()| service.node.synced()))));
+//!                 return Ok(Some(Output::Spawn(Job::new(
+//!                     store,
+//!                     |service: &mut Self, ()| service.node.synced(),
+//!                 ))));
 //!             }
-//!             Next::Send { to, packet } => return Ok(self.node.address(to).map(|address| Output::Send(address.into(), packet))),
-//!             Next::Apply { command, ticket, .. } => {
+//!             Next::Send { to, packet } => {
+//!                 return Ok(self
+//!                     .node
+//!                     .address(to)
+//!                     .map(|address| Output::Send(address.into(), packet)));
+//!             }
+//!             Next::Apply {
+//!                 command, ticket, ..
+//!             } => {
 //!                 self.list.push(u64::from_le_bytes(command[..].try_into()?));
 //!                 return Ok(ticket.map(|(id, _)| Output::Reply(id, Reply::Done)));
 //!             }
 //!             Next::Load(state) => self.list = serde_json::from_slice(&state)?,
 //!             Next::Snapshot(point) => self.node.snapshot(point, serde_json::to_vec(&self.list)?),
-//!             Next::Ready((id, true)) => return Ok(Some(Output::Reply(id, Reply::List(self.list.clone())))),
+//!             Next::Ready((id, true)) => {
+//!                 return Ok(Some(Output::Reply(id, Reply::List(self.list.clone()))));
+//!             }
 //!             Next::Ready((id, false)) => return Ok(Some(Output::Reply(id, Reply::Done))),
-//!             Next::Failed((id, _), Failure::Unknown) => return Ok(Some(Output::Reply(id, Reply::Unknown))),
+//!             Next::Failed((id, _), Failure::Unknown) => {
+//!                 return Ok(Some(Output::Reply(id, Reply::Unknown)));
+//!             }
 //!             Next::Failed((id, _), _) => return Ok(Some(Output::Reply(id, Reply::NoEffect))),
 //!             Next::Report(_) => {}
 //!             Next::Wait(time) => return Ok(Some(Output::Wait(time))),

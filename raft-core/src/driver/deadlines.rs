@@ -16,10 +16,23 @@ use crate::event::{Event, Timer};
 ///
 /// let ms = Duration::from_millis;
 /// let mut deadlines = Deadlines::new();
-/// deadlines.carry_out(&TimerAction::Set { timer: Timer::Election, number: 7, after: ms(500) }, ms(20));
+/// deadlines.carry_out(
+///     &TimerAction::Set {
+///         timer: Timer::Election,
+///         number: 7,
+///         after: ms(500),
+///     },
+///     ms(20),
+/// );
 /// assert_eq!(deadlines.earliest(), Some(ms(520)));
 /// assert_eq!(deadlines.expire(ms(519)), None);
-/// assert_eq!(deadlines.expire(ms(520)), Some(Event::TimerFired { timer: Timer::Election, number: 7 }));
+/// assert_eq!(
+///     deadlines.expire(ms(520)),
+///     Some(Event::TimerFired {
+///         timer: Timer::Election,
+///         number: 7
+///     })
+/// );
 /// assert_eq!(deadlines.expire(ms(520)), None);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

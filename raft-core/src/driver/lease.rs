@@ -29,7 +29,8 @@ const MAX_UNCONFIRMED_ROUNDS: usize = 256;
 /// use raft_core::{Lease, Leadership, Term};
 ///
 /// let ms = Duration::from_millis;
-/// let (term, round) = (Term(7), Round(1));
+/// let term = Term(7);
+/// let round = Round(1);
 /// let mut lease = Lease::new(Some(ms(400)));
 /// lease.carry_out(&Leadership::Gained { term, predecessor_stopped: false }, || ms(10));
 /// lease.carry_out(&Leadership::RoundStarted { term, round }, || ms(20));

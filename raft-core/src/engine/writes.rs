@@ -133,7 +133,10 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     #[cold]
     fn precedes_own_commit(&self, hard: &HardState, earlier: &[Action]) -> bool {
         let mut waiting = self.waiting.iter().map(|(_, action)| action).chain(earlier);
-        let is_own_commit = |action: &Action| matches!(action, Action::Log(LogAction::Commit { through }) if Some(through.term) == self.led);
+        let is_own_commit = |action: &Action| match action {
+            Action::Log(LogAction::Commit { through }) => Some(through.term) == self.led,
+            _ => false,
+        };
         hard.voted_for == Some(self.id)
             && Some(hard.current_term) > self.led
             && waiting.any(is_own_commit)

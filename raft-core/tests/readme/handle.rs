@@ -3,8 +3,11 @@ use raft_core::{Action, Deadlines, Event, HardState, Message, NodeId, Raft};
 
 /// Call this for each message that arrives, and for each event from `timers.expire`.
 fn handle(
-    raft: &mut Raft<impl rand_core::Rng>, event: Event, timers: &mut Deadlines<Instant>,
-    mut save: impl FnMut(HardState) -> std::io::Result<()>, mut send: impl FnMut(NodeId, Message),
+    raft: &mut Raft<impl rand_core::Rng>,
+    event: Event,
+    timers: &mut Deadlines<Instant>,
+    mut save: impl FnMut(HardState) -> std::io::Result<()>,
+    mut send: impl FnMut(NodeId, Message),
 ) -> std::io::Result<()> {
     for action in raft.step(event) {
         match action {

@@ -58,12 +58,23 @@ impl<S: Storage> Replicated<S> {
         if let Some(kept) = kept {
             let remedy =
                 "restore that file if this cluster has lost its data, and otherwise delete it";
-            tracing::warn!(event = "backup_kept", node = self.id().0, path = %kept.path.display(), reason = kept.reason, remedy);
+            tracing::warn!(
+                event = "backup_kept",
+                node = self.id().0,
+                path = %kept.path.display(),
+                reason = kept.reason,
+                remedy
+            );
         }
         let status = self.status().unwrap_or_else(|_| self.latest());
         if status.differs() {
             let remedy = "take the backup from another member, unless this one has the state that you want to keep";
-            tracing::warn!(event = "backup_differs", node = self.id().0, path = %path.display(), remedy);
+            tracing::warn!(
+                event = "backup_differs",
+                node = self.id().0,
+                path = %path.display(),
+                remedy
+            );
         }
         Ok(applied)
     }

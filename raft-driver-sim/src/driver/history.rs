@@ -270,11 +270,22 @@ impl History {
             }
         };
         let operations: Vec<_> = order.iter().enumerate().map(operation).collect();
-        linearizable(0, &operations, |next, rank, _| (next == rank).then_some(next + 1)).map_err(|error| {
+        let order_holds = linearizable(0, &operations, |next, rank, _| {
+            (next == rank).then_some(next + 1)
+        });
+        order_holds.map_err(|error| {
             let (_, earlier, replied) = order[error.operation];
-            let later = order.iter().find(|(_, call, _)| Some(call.called) > replied);
-            let later = later.map_or_else(|| "a later request".to_owned(), |(_, call, _)| call.to_string());
-            format!("the history is not linearizable: {earlier} had its reply before {later} began, but the list shows the opposite order")
+            let later = order
+                .iter()
+                .find(|(_, call, _)| Some(call.called) > replied);
+            let later = later.map_or_else(
+                || "a later request".to_owned(),
+                |(_, call, _)| call.to_string(),
+            );
+            format!(
+                "the history is not linearizable: {earlier} had its reply before {later} began, \
+                 but the list shows the opposite order"
+            )
         })
     }
 }

@@ -91,7 +91,10 @@ pub(super) fn check(
         )?;
     }
     let conflict = DropReason::CommittedConflict;
-    let contradicts = |action: &Action| matches!(action, Action::Report(Report::Dropped { reason, .. }) if *reason == conflict);
+    let contradicts = |action: &Action| match action {
+        Action::Report(Report::Dropped { reason, .. }) => *reason == conflict,
+        _ => false,
+    };
     ensure(!actions.iter().any(contradicts), || {
         format!("LeaderCompleteness: {input:?} contradicts a committed entry")
     })

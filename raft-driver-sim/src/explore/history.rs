@@ -32,13 +32,23 @@ impl History<'_> {
     pub(super) fn check(&self, node: usize, quorum_events: &QuorumEvents) -> Result<(), String> {
         let Key { me, term, .. } = *self.nodes[node];
         if let Some(asked) = quorum_events.pre_vote_won {
-            let granted = |message: &Message| matches!(message, Message::RequestPreVoteResponse(m) if m.vote_granted && m.nonce == asked);
+            let granted = |message: &Message| match message {
+                Message::RequestPreVoteResponse(response) => {
+                    response.vote_granted && response.nonce == asked
+                }
+                _ => false,
+            };
             ensure(self.majority(me, granted), || {
                 format!("PreVoteBacked: no majority granted a pre-vote for term {asked}")
             })?;
         }
         if let Some(Term(gained)) = quorum_events.gained {
-            let granted = |message: &Message| matches!(message, Message::RequestVoteResponse(m) if m.vote_granted && m.term.0 == gained);
+            let granted = |message: &Message| match message {
+                Message::RequestVoteResponse(response) => {
+                    response.vote_granted && response.term.0 == gained
+                }
+                _ => false,
+            };
             ensure(self.majority(me, granted), || {
                 format!("QuorumBacked: no majority voted for node {me} in term {gained}")
             })?;
@@ -47,7 +57,12 @@ impl History<'_> {
             })?;
         }
         if let Some(Round(round)) = quorum_events.confirmed {
-            let acknowledged = |message: &Message| matches!(message, Message::HeartbeatResponse(m) if m.success && m.term.0 == term && m.round.0 >= round);
+            let acknowledged = |message: &Message| match message {
+                Message::HeartbeatResponse(response) => {
+                    response.success && response.term.0 == term && response.round.0 >= round
+                }
+                _ => false,
+            };
             ensure(self.majority(me, acknowledged), || {
                 format!("QuorumBacked: no majority acknowledged round {round} of term {term}")
             })?;

@@ -25,10 +25,10 @@ type DatabaseRuns<'a, C> =
 /// faults, and beside its previous version. The guide "Test your application" has more.
 ///
 /// ```
-/// use std::collections::BTreeMap;
 /// use raft_driver_sim::{Check, Random};
 /// use raft_replica::{At, StateMachine};
 /// use serde::{Deserialize, Serialize};
+/// use std::collections::BTreeMap;
 ///
 /// #[derive(Clone, Default, Serialize, Deserialize)]
 /// struct Shop {
@@ -48,7 +48,9 @@ type DatabaseRuns<'a, C> =
 ///
 ///     fn apply(&mut self, command: Command, at: &At) {
 ///         match command {
-///             Command::Order { cents } => self.revenue += *self.orders.entry(at.seed).or_insert(cents),
+///             Command::Order { cents } => {
+///                 self.revenue += *self.orders.entry(at.seed).or_insert(cents)
+///             }
 ///             Command::Refund { id } => self.revenue -= self.orders.remove(&id).unwrap_or(0),
 ///         }
 ///     }
@@ -57,10 +59,14 @@ type DatabaseRuns<'a, C> =
 /// // The generator sees the state, so it can use the ids that `apply` has handed out.
 /// let command = |random: &mut Random, shop: &Shop| match random.pick(shop.orders.keys()) {
 ///     Some(&id) if random.below(2) == 0 => Command::Refund { id },
-///     _ => Command::Order { cents: random.below(1_000) as i64 },
+///     _ => Command::Order {
+///         cents: random.below(1_000) as i64,
+///     },
 /// };
 /// let coverage = Check::new(Shop::default(), command)
-///     .invariant("the revenue is that of the orders", |shop| shop.revenue == shop.orders.values().sum::<i64>())
+///     .invariant("the revenue is that of the orders", |shop| {
+///         shop.revenue == shop.orders.values().sum::<i64>()
+///     })
 ///     .seeds(0..2)
 ///     .run()?;
 /// assert!(coverage.changes("Refund") > 100, "{coverage}");

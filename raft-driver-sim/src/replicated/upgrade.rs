@@ -67,8 +67,18 @@ use crate::random::Random;
 /// }
 ///
 /// let amount = |random: &mut Random| random.below(100);
-/// let failure = check_upgrade(Counter::<1>::default(), amount, Counter::<2>::default(), amount, 0..20).unwrap_err();
-/// assert!(failure.to_string().contains("`sum`") && failure.to_string().contains("At::version"), "{failure}");
+/// let failure = check_upgrade(
+///     Counter::<1>::default(),
+///     amount,
+///     Counter::<2>::default(),
+///     amount,
+///     0..20,
+/// )
+/// .unwrap_err();
+/// assert!(
+///     failure.to_string().contains("`sum`") && failure.to_string().contains("At::version"),
+///     "{failure}"
+/// );
 /// ```
 ///
 /// # Limits

@@ -89,9 +89,9 @@ pub enum ObservedFault {
 /// To test your own system under faults, write a model of it as an observer:
 ///
 /// ```
-/// use std::time::Duration;
 /// use raft_core::{Action, Leadership, NodeId, Term};
 /// use raft_driver_sim::{Observation, Observer, Settings, Time, World};
+/// use std::time::Duration;
 ///
 /// /// A store that refuses writes with a lower fencing token than it has seen.
 /// #[derive(Default)]
@@ -102,7 +102,9 @@ pub enum ObservedFault {
 ///
 /// impl Observer for Store {
 ///     fn observe(&mut self, _: Time, _: NodeId, observation: Observation<'_>) {
-///         if let Observation::Action(Action::Leadership(Leadership::Confirmed { term, .. })) = observation {
+///         if let Observation::Action(Action::Leadership(Leadership::Confirmed { term, .. })) =
+///             observation
+///         {
 ///             self.refused += u32::from(*term < self.token);
 ///             self.token = self.token.max(*term);
 ///         }

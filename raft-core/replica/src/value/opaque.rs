@@ -76,8 +76,14 @@ impl<'de> Visitor<'de> for Any {
     }
 
     scalars! {
-        visit_bool(bool) Bool, visit_i64(i64) I64, visit_u64(u64) U64, visit_i128(i128) I128, visit_u128(u128) U128,
-        visit_f64(f64) F64, visit_str(&str) Text, visit_bytes(&[u8]) Bytes,
+        visit_bool(bool) Bool,
+        visit_i64(i64) I64,
+        visit_u64(u64) U64,
+        visit_i128(i128) I128,
+        visit_u128(u128) U128,
+        visit_f64(f64) F64,
+        visit_str(&str) Text,
+        visit_bytes(&[u8]) Bytes,
     }
 
     fn visit_unit<E: Error>(self) -> Result<Tree, E> {

@@ -26,7 +26,11 @@ pub(crate) fn adopt<P: Procedure>(file: &Path, dir: &Path) -> Result<(), Error> 
     if current.exists() {
         Guarded::<P>::admit(&current)?;
         if has_progress(&Connection::open(&current)?)? {
-            tracing::info!(event = "sqlite_file_ignored", path = %file.display(), reason = "this member already has a database");
+            tracing::info!(
+                event = "sqlite_file_ignored",
+                path = %file.display(),
+                reason = "this member already has a database"
+            );
             return Ok(());
         }
     }

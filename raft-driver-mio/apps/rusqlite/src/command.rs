@@ -104,7 +104,8 @@ impl<P> Command<P> {
         if self.calls_changes() {
             self.revision = CHANGES_REVISION;
         }
-        if matches!(&self.work, Work::Migrate(_, script) if text::find(script, &["temp", "temporary"]).is_some())
+        if let Work::Migrate(_, script) = &self.work
+            && text::find(script, &["temp", "temporary"]).is_some()
         {
             self.revision = TEMP_REVISION;
         }

@@ -313,7 +313,12 @@ impl<P: Procedure> Db<P> {
             .is_some_and(|log| log.differing.contains(&member.id()))
         {
             let remedy = "take the backup from another member, unless this one has the state that you want to keep";
-            tracing::warn!(event = "backup_differs", node = member.id().0, path = %file.display(), remedy);
+            tracing::warn!(
+                event = "backup_differs",
+                node = member.id().0,
+                path = %file.display(),
+                remedy
+            );
         }
         self.on_thread(move |readers| {
             backup::write(readers, &file).map_err(|error| error.within(file.display()))

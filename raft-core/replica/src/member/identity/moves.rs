@@ -43,7 +43,15 @@ impl Moves {
             is_admitted || self.0.is_empty(),
             "a disk that is not admitted allows no detour",
         )?;
-        ensure(self.0.values().all(|restart| !matches!(restart, Restart::Succeeded { until, .. } if *until > cx.now + times::DETOUR_TIME)), "no peer can prolong a detour")
+        let latest = cx.now + times::DETOUR_TIME;
+        let is_prolonged = |restart: &Restart| match restart {
+            Restart::Succeeded { until, .. } => *until > latest,
+            _ => false,
+        };
+        ensure(
+            !self.0.values().any(is_prolonged),
+            "no peer can prolong a detour",
+        )
     }
 
     /// The peers that may use a detour.

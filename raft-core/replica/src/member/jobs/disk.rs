@@ -185,7 +185,11 @@ impl Disk {
             Renew::Drain(_) | Renew::Bind(_) => {}
             Renew::SetAside { may_bootstrap } => {
                 if let Some(folder) = aside::set_aside(&**dir, *may_bootstrap)? {
-                    warn!(event = "files_set_aside", path = %dir.path(&folder).display(), remedy = "delete this folder once this node has rejoined and the cluster is healthy");
+                    warn!(
+                        event = "files_set_aside",
+                        path = %dir.path(&folder).display(),
+                        remedy = "delete this folder once this node has rejoined and the cluster is healthy"
+                    );
                 }
             }
             Renew::CreateLog(new, record) => {
@@ -338,7 +342,12 @@ impl Disk {
             ImageTask::DeleteAside { cluster_id } => {
                 let dir = &*self.snapshots.0;
                 if let Ok(files @ 1..) = aside::delete_obsolete(dir, cluster_id) {
-                    warn!(event = "aside_deleted", path = %dir.path("aside").display(), files, remedy = "none: the cluster has this data, and the node needs the space");
+                    warn!(
+                        event = "aside_deleted",
+                        path = %dir.path("aside").display(),
+                        files,
+                        remedy = "none: the cluster has this data, and the node needs the space"
+                    );
                     return Finished::AsideDeleted;
                 }
             }

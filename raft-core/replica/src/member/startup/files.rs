@@ -318,7 +318,12 @@ impl Opening {
         if self.mode != StartMode::Empty {
             // An older release has run without the file.
             let remedy = "pass the same state at the next start";
-            warn!(event = "founding_state_not_stored", node = self.settings.config.id().0, %error, remedy);
+            warn!(
+                event = "founding_state_not_stored",
+                node = self.settings.config.id().0,
+                %error,
+                remedy
+            );
             return Ok(());
         }
         Err(match error.kind() {

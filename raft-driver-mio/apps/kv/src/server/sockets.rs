@@ -166,7 +166,12 @@ impl Sockets {
         let mut next_refresh = started;
         let mut has_stopped = false;
         let mut is_deferring = false;
-        info!(target: TARGET, event = "kv_ready", node = self.member.store.id().0, listen = %self.address);
+        info!(
+            target: TARGET,
+            event = "kv_ready",
+            node = self.member.store.id().0,
+            listen = %self.address
+        );
         while !self.service.has_shut_down() {
             match self.poll.poll(&mut events, Some(wait)) {
                 Err(error) if error.kind() != ErrorKind::Interrupted => {

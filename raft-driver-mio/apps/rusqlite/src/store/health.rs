@@ -65,7 +65,13 @@ impl<P: Procedure> Monitor<P> {
             if is_crowded && !self.is_crowded {
                 let path = self.file.path.display();
                 let remedy = "enlarge the disk to four times the database before a migration rebuilds a large table, and update or delete rows in parts";
-                tracing::warn!(event = "sqlite_rebuild_would_not_fit", %path, bytes = sizes.database, free = sizes.free, remedy);
+                tracing::warn!(
+                    event = "sqlite_rebuild_would_not_fit",
+                    %path,
+                    bytes = sizes.database,
+                    free = sizes.free,
+                    remedy
+                );
             }
             self.is_crowded = is_crowded;
         }

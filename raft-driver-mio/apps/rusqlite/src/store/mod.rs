@@ -338,7 +338,8 @@ impl<P: Procedure> Database for Store<P> {
         let result = result.and(files::remove_others(&self.file.path));
         // The member reports every shortage as a full disk, and retries.
         result.map_err(errors::of_new_file).inspect_err(|error| {
-            if error.kind() == io::ErrorKind::StorageFull && !mem::replace(&mut self.is_import_delayed, true) {
+            let is_full = error.kind() == io::ErrorKind::StorageFull;
+            if is_full && !mem::replace(&mut self.is_import_delayed, true) {
                 let remedy = "free disk space or memory, or raise the limit on open files, as the error says";
                 tracing::warn!(event = "sqlite_import_delayed", %error, remedy);
             }

@@ -94,7 +94,13 @@ impl<P: Procedure> Worker<P> {
             {
                 let remedy =
                     "shorten the long reads, leave pauses between them, or enlarge the disk";
-                tracing::warn!(event = "sqlite_wal_too_large", path = %self.file.path.display(), bytes = wal, cause, remedy);
+                tracing::warn!(
+                    event = "sqlite_wal_too_large",
+                    path = %self.file.path.display(),
+                    bytes = wal,
+                    cause,
+                    remedy
+                );
             }
             self.monitor.poll(sizes);
             self.file.close_idle_readers();
