@@ -110,16 +110,12 @@
 //!                     disk.rename("new", "records")?;
 //!                     Ok(disk.sync("")?)
 //!                 };
-//!                 return Ok(Some(Output::Spawn(Job::new(
-//!                     store,
-//!                     |service: &mut Self, ()| service.node.synced(),
-//!                 ))));
+//!                 let report = |service: &mut Self, ()| service.node.synced();
+//!                 return Ok(Some(Output::Spawn(Job::new(store, report))));
 //!             }
 //!             Next::Send { to, packet } => {
-//!                 return Ok(self
-//!                     .node
-//!                     .address(to)
-//!                     .map(|address| Output::Send(address.into(), packet)));
+//!                 let address = self.node.address(to);
+//!                 return Ok(address.map(|address| Output::Send(address.into(), packet)));
 //!             }
 //!             Next::Apply {
 //!                 command, ticket, ..

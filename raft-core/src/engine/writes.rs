@@ -133,9 +133,11 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     #[cold]
     fn precedes_own_commit(&self, hard: &HardState, earlier: &[Action]) -> bool {
         let mut waiting = self.waiting.iter().map(|(_, action)| action).chain(earlier);
-        let is_own_commit = |action: &Action| match action {
-            Action::Log(LogAction::Commit { through }) => Some(through.term) == self.led,
-            _ => false,
+        let is_own_commit = |action: &Action| {
+            let Action::Log(LogAction::Commit { through }) = action else {
+                return false;
+            };
+            Some(through.term) == self.led
         };
         hard.voted_for == Some(self.id)
             && Some(hard.current_term) > self.led
