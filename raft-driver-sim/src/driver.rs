@@ -43,11 +43,12 @@
 //! new file at each sync.
 //!
 //! ```
+//! use std::time::Duration;
+//!
 //! use raft_core::state::State;
 //! use raft_core::{Failure, Next, Node, NodeId, Packet, Record};
 //! use raft_driver_sim::check_driver;
 //! use raft_driver_sim::driver::{Dir, Driver, Error, Job, Output, Reply, Request, SimDir, Start};
-//! use std::time::Duration;
 //!
 //! struct Service {
 //!     /// A ticket is the id of the request, and whether it is a read.

@@ -359,11 +359,11 @@ fn the_leader_skips_its_check_only_for_commands_that_round_trip_exactly() {
 
     /// It deserializes in a different order, as a `HashSet` may.
     #[derive(Clone, Default, Serialize, Deserialize)]
-    #[serde(from = "std::collections::BTreeSet<u8>")]
-    struct Set(Vec<u8>);
+    #[serde(from = "std::collections::BTreeSet<u16>")]
+    struct Set(Vec<u16>);
 
-    impl From<std::collections::BTreeSet<u8>> for Set {
-        fn from(set: std::collections::BTreeSet<u8>) -> Set {
+    impl From<std::collections::BTreeSet<u16>> for Set {
+        fn from(set: std::collections::BTreeSet<u16>) -> Set {
             Set(set.into_iter().collect())
         }
     }

@@ -91,6 +91,17 @@ impl Editor {
     }
 }
 
+/// A child that another test has just forked may hold the descriptor for a moment.
+fn is_closed_soon(writers: &mut Writers, path: &std::path::Path) -> bool {
+    for _ in 0..60_000 {
+        if !writers.is_writing(path) {
+            return true;
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    false
+}
+
 fn follows_the_model(steps: Vec<Step>) {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("password");
@@ -143,14 +154,7 @@ fn follows_the_model(steps: Vec<Step>) {
             }
             _ => model.in_file = step.password.map(str::to_owned),
         }
-        // A child that another test has just forked may hold the descriptor for a moment.
-        let is_closed = |_| {
-            !writers.is_writing(&editor.path) || {
-                std::thread::sleep(Duration::from_millis(1));
-                false
-            }
-        };
-        assert!(file.1 || (0..60_000).any(is_closed));
+        assert!(file.1 || is_closed_soon(&mut writers, &editor.path));
         if !editor.path.exists() {
             file.0 = "deleted".to_owned();
         }
