@@ -106,7 +106,8 @@ fn has_same_words(left: &str, right: &str) -> bool {
 }
 
 #[test]
-fn the_tutorial_works_as_printed() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_tutorial_works_as_printed_in_ci() {
     let ports = Ports::claim();
     let mut document = include_str!("../../../docs/manual/tutorial.md").to_owned();
     for (printed, own) in [7401, 7402, 7403, 6381, 6382, 6383]

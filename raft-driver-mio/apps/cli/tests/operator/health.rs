@@ -40,7 +40,8 @@ fn start(hosts: &Hosts, id: u64) -> Node {
 }
 
 #[test]
-fn a_small_mtu_shows_in_log_status_and_readiness_until_it_is_raised() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_small_mtu_shows_in_log_status_and_readiness_until_it_is_raised_in_ci() {
     let hosts = Hosts::new(2);
     let longest = &AtomicUsize::new(1199);
     let done = &AtomicBool::new(false);
