@@ -5,9 +5,8 @@ use std::marker::PhantomData;
 
 use serde::ser::{Serialize, Serializer};
 
-use super::byte::Byte;
 use super::container::Container;
-use super::{INTEGER, Name, Walk, WalkError};
+use super::{INTEGER, Name, Walk, WalkError, byte};
 use crate::value::fold::{Fold, Group, Leaf};
 use crate::value::{Hashing, lists};
 
@@ -220,7 +219,7 @@ impl<'a, F: Fold> Serializer for Part<'a, F> {
             container.push(&item)?;
             if type_name::<I::Item>() == "&u8" {
                 // The first byte has passed the check of the depth, which costs more than the hash.
-                container.push_bytes(items.map(Byte::of));
+                container.push_bytes(items.map(byte::value_of));
                 break;
             }
         }
