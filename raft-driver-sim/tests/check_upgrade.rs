@@ -459,7 +459,7 @@ impl<const VERSION: u32> StateMachine for Sum<VERSION> {
         let is_new = at.version >= 2
             || VERSION == 3 && makes(DropsTheOldBranch)
             || VERSION == 2 && makes(ChangesLate) && self.1 >= 1_000;
-        self.0 += (amount << u8::from(is_new));
+        self.0 += amount << u8::from(is_new);
         self.1 += 1;
         Ok(self.0)
     }
