@@ -132,8 +132,8 @@ impl<S: Storage> Replicated<S> {
         self.shared.peeking(look).await
     }
 
-    /// The state machine [version](StateMachine::VERSION) that is active, as of this member's last
-    /// applied entry. This never blocks.
+    /// The state machine [version](raft_replica::StateMachine::VERSION) that is active, as of this
+    /// member's last applied entry. This never blocks.
     ///
     /// Inside a closure of `read` or `peek`, it is the version of the state that the closure sees.
     pub fn version(&self) -> u32 {
