@@ -151,6 +151,38 @@ fn the_log_does_not_fill_a_quota_that_holds_the_state() {
     assert_eq!(leader(&mut cluster), (node, term));
 }
 
+/// The capacity is measured exactly only while no job changes the snapshot files.
+#[test]
+fn the_log_leaves_space_for_a_snapshot_if_the_first_job_on_snapshots_hangs() {
+    const KEYS: u64 = 40;
+    const STATE: u64 = KEYS * VALUE as u64;
+    const CAPACITY: u64 = 2 * STATE + 2 * RESERVE;
+    let mut cluster = cluster();
+    let (leader, _) = leader(&mut cluster);
+    let [follower, _] = others(leader);
+    let overwrite = |cluster: &mut Nodes, count| {
+        for number in 0..count {
+            let result = cluster.call(leader, &Write::put(number % KEYS, VALUE), TIMEOUT);
+            result.unwrap().unwrap();
+        }
+    };
+    overwrite(&mut cluster, KEYS);
+    cluster.admin(follower, Admin::Compact);
+    cluster.run_for(4 * T).unwrap();
+    cluster.crash(follower, Crash::Kill);
+    cluster.disk(follower).set_capacity(CAPACITY);
+    cluster.start(follower);
+    cluster.set_stalled(follower, Lane::Image, true);
+    overwrite(&mut cluster, 3 * KEYS);
+    let files = cluster.disk(follower).files("log/");
+    let log: u64 = files.iter().map(|(_, bytes)| bytes).sum();
+    assert!(log + 2 * STATE < CAPACITY, "{log}");
+
+    cluster.set_stalled(follower, Lane::Image, false);
+    change_leader(&mut cluster);
+    write(&mut cluster, follower);
+}
+
 #[test]
 fn snapshots_leave_space_for_a_first_entry_if_another_program_takes_what_they_free() {
     let mut cluster = cluster();

@@ -69,7 +69,8 @@ impl Snapshots {
         };
         Usage {
             reserve: cx.settings.limits.reserve(),
-            capacity: self.capacity.unwrap_or(u64::MAX),
+            // If the first job after a start hangs, the log must still leave space for a snapshot.
+            capacity: self.capacity.unwrap_or(measured),
             free: log.free(),
             log: log.bytes(),
             snapshot: cx
