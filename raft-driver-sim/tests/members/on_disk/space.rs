@@ -326,3 +326,27 @@ fn a_former_leader_deletes_its_uncommitted_entries_for_an_export() {
     test.hosts.run_for(TIMEOUT).unwrap();
     assert!(test.place(former).get().rows.len() >= 5_000 + 2 * MANY);
 }
+
+#[test]
+fn an_export_that_could_not_be_imported_is_deleted_when_a_later_one_arrives() {
+    let mut test = with_hint(Some(SIZE));
+    let leader = test.hosts.leader().unwrap();
+    let [follower, _] = others(leader);
+    test.place(follower).0.borrow_mut().import_error = Some(ErrorKind::StorageFull);
+    test.hosts.disk(follower).set_capacity(3 * SIZE);
+    test.leave_behind(follower);
+    test.hosts.run_for(SETTLE).unwrap();
+    let first = test.status(follower).snapshot;
+    test.hosts.partition(&[follower]);
+    test.insert(leader, 1);
+    test.hosts.run_for(SETTLE).unwrap();
+    test.compact(leader);
+    test.hosts.run_for(SETTLE).unwrap();
+    test.hosts.partition(&[]);
+    test.hosts.run_for(2 * SETTLE).unwrap();
+    assert!(test.status(follower).snapshot > first);
+    assert_eq!(test.hosts.disk(follower).files("snapshots/").len(), 1);
+
+    test.place(follower).0.borrow_mut().import_error = None;
+    test.hosts.read(follower, TIMEOUT).unwrap();
+}

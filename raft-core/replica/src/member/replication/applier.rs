@@ -199,6 +199,9 @@ impl Applier {
         let through = Some(self.applied.through).filter(|index| index.0 > 0 || !may_fail);
         self.loading
             .retain(|position| Some(position.index) > through);
+        // Each load replaces an import that has found no space, whose export may be what takes it.
+        let replaced = self.loading.len().saturating_sub(self.queued_loads + 1);
+        self.loading.drain(..replaced);
     }
 
     pub(crate) fn poll(&mut self, cx: &mut Context) {
