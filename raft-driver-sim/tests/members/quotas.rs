@@ -1,5 +1,7 @@
 //! Writes that fail although the disk reports free space.
 
+use std::time::Duration;
+
 use raft_driver_sim::cluster::{Crash, Setup, SimDir, Write};
 use raft_replica::member::{Admin, Lane};
 use raft_replica::{CommandError, Refusal};
@@ -148,6 +150,31 @@ fn the_log_does_not_fill_a_quota_that_holds_the_state() {
         let result = cluster.call(node, &Write::put(number % KEYS, VALUE), TIMEOUT);
         result.unwrap().unwrap();
     }
+    assert_eq!(leader(&mut cluster), (node, term));
+}
+
+/// A quota does not show in the free space, so a member stores that file even if it leaves no space
+/// for a snapshot.
+#[test]
+fn the_last_state_does_not_make_a_quota_look_full() {
+    const KEYS: u64 = 40;
+    let mut cluster = cluster();
+    for node in VOTERS {
+        let disk = cluster.disk(node);
+        disk.set_capacity(2 * KEYS * VALUE as u64 + RESERVE * 3 / 2);
+        disk.hide_capacity();
+    }
+    let (node, term) = leader(&mut cluster);
+    let mut was_stored = false;
+    for number in 0..8 * KEYS {
+        let result = cluster.call(node, &Write::put(number % KEYS, VALUE), TIMEOUT);
+        result.unwrap().unwrap();
+        if number % 10 == 9 {
+            cluster.run_for(Duration::from_secs(6)).unwrap();
+            was_stored |= !cluster.disk(node).files("last-state").is_empty();
+        }
+    }
+    assert!(was_stored);
     assert_eq!(leader(&mut cluster), (node, term));
 }
 

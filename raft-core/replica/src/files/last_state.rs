@@ -5,7 +5,7 @@
 
 use std::io::{self, ErrorKind};
 
-use super::dir::{Dir, File, read_part};
+use super::dir::{Dir, File, length, read_part};
 use super::error::StoreError;
 use crate::image::check_image;
 
@@ -13,6 +13,7 @@ pub(crate) const NAME: &str = "last-state";
 /// A stop does not wait for the write of a running member, so each has its own temporary file.
 const TEMPORARY_AT_STOP: &str = "last-state.tmp";
 const TEMPORARY_WHILE_RUNNING: &str = "last-state.new";
+const ALL_NAMES: [&str; 3] = [NAME, TEMPORARY_AT_STOP, TEMPORARY_WHILE_RUNNING];
 
 /// The longest plain form of a state that is stored. A larger one would delay a stop noticeably.
 pub(crate) const MAX_STATE: u64 = 4 << 20;
@@ -75,9 +76,14 @@ fn replace(
     write().inspect_err(|_| drop(dir.remove(temporary)))
 }
 
+/// The space that [`remove`] would free.
+pub(super) fn size(dir: &dyn Dir) -> u64 {
+    ALL_NAMES.into_iter().map(|name| length(dir, name)).sum()
+}
+
 /// Frees the space of the file, if there is one.
 pub(crate) fn remove(dir: &dyn Dir) {
-    for name in [NAME, TEMPORARY_AT_STOP, TEMPORARY_WHILE_RUNNING] {
+    for name in ALL_NAMES {
         let _ = dir.remove(name);
     }
 }

@@ -21,7 +21,7 @@ use tracing::{info, warn};
 
 use super::dir::{Dir, File, is_full, length, paths};
 use super::spares::{Spares, Stock, grow};
-use super::{StoreError, segments, snapshots};
+use super::{StoreError, last_state, segments, snapshots};
 
 const NO_LIMIT: u64 = u64::MAX;
 /// A probe grows in at most this many steps. It finds a limit to within one of them.
@@ -78,9 +78,15 @@ impl QuotaDir {
         names.map(|name| length(dir, &name)).sum()
     }
 
+    /// The limit, if `left` more bytes can be written. It includes the space of the last state,
+    /// because a snapshot deletes that file.
+    fn limit_with(&self, left: u64) -> u64 {
+        self.used() + last_state::size(&*self.0.dir) + left
+    }
+
     /// Records that at most `left` more bytes can be written.
     fn lower_limit(&self, left: u64, error: &io::Error) {
-        if self.0.limit.fetch_min(self.used() + left, Relaxed) == NO_LIMIT {
+        if self.0.limit.fetch_min(self.limit_with(left), Relaxed) == NO_LIMIT {
             let remedy = "raise the quota, or free some inodes";
             warn!(event = "quota_found", path = %self.path("").display(), %error, remedy);
         }
@@ -92,7 +98,7 @@ impl QuotaDir {
     /// one is outdated: a database that shares the quota may have grown. With that limit, the
     /// member would accept entries that it can never write.
     fn correct_limit(&self, left: u64, step: u64) {
-        let reached = self.used() + left;
+        let reached = self.limit_with(left);
         if !(reached..=reached + step).contains(&self.0.limit.load(Relaxed)) {
             self.0.limit.store(reached, Relaxed);
         }

@@ -304,6 +304,10 @@ impl Disk {
                 } else if snapshot.kind == Kind::Checkpoint {
                     self.quota.hold_for_compaction(self.reserve.compaction());
                 }
+                if self.quota.has_limit() {
+                    // The policy has counted its space as free.
+                    self.remove_last_state();
+                }
                 let floor = if snapshot.is_placeholder() {
                     0
                 } else if snapshot.kind == Kind::Export {
