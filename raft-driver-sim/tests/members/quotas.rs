@@ -159,22 +159,31 @@ fn the_log_does_not_fill_a_quota_that_holds_the_state() {
 fn the_last_state_does_not_make_a_quota_look_full() {
     const KEYS: u64 = 40;
     let mut cluster = cluster();
-    for node in VOTERS {
-        let disk = cluster.disk(node);
-        disk.set_capacity(2 * KEYS * VALUE as u64 + RESERVE * 3 / 2);
-        disk.hide_capacity();
-    }
-    let (node, term) = leader(&mut cluster);
-    let mut was_stored = false;
-    for number in 0..8 * KEYS {
-        let result = cluster.call(node, &Write::put(number % KEYS, VALUE), TIMEOUT);
-        result.unwrap().unwrap();
-        if number % 10 == 9 {
-            cluster.run_for(Duration::from_secs(6)).unwrap();
-            was_stored |= !cluster.disk(node).files("last-state").is_empty();
+    let (node, _) = leader(&mut cluster);
+    let overwrite = |cluster: &mut Nodes, count| {
+        for number in 0..count {
+            let result = cluster.call(node, &Write::put(number % KEYS, VALUE), TIMEOUT);
+            result.unwrap().unwrap();
         }
-    }
-    assert!(was_stored);
+    };
+    overwrite(&mut cluster, KEYS);
+    cluster.admin(node, Admin::Compact);
+    cluster.run_for(4 * T).unwrap();
+    overwrite(&mut cluster, 1);
+    cluster.run_for(Duration::from_secs(6)).unwrap();
+    let disk = cluster.disk(node);
+    assert!(!disk.files("last-state").is_empty());
+    disk.set_capacity(2 * KEYS * VALUE as u64 + RESERVE * 3 / 2);
+    disk.hide_capacity();
+    // A restart makes the member probe for a quota.
+    cluster.crash(node, Crash::Kill);
+    cluster.start(node);
+    lead(&mut cluster, node);
+    let (_, term) = leader(&mut cluster);
+    overwrite(&mut cluster, 3 * KEYS);
+    let (names, bits) = cluster.member(node).unwrap().member().markers();
+    let failed = names.iter().position(|name| *name == "SnapshotWriteFailed");
+    assert_eq!(bits >> failed.unwrap() & 1, 0);
     assert_eq!(leader(&mut cluster), (node, term));
 }
 
