@@ -180,7 +180,8 @@ fn compare_facts(bounds: Bounds) {
 }
 
 #[test]
-fn raised_terms_and_learned_commits_cause_no_violation() {
+#[ignore = "slow: .ci/run runs it"]
+fn raised_terms_and_learned_commits_cause_no_violation_in_ci() {
     compare_facts(Bounds::standard(2, 2));
     compare_facts(log(Bounds::plain(2, 2), 1));
     compare_facts(log(Bounds::plain(2, 3), 0));

@@ -32,7 +32,8 @@ fn equal_seeds_give_datagrams_of_equal_sizes_at_equal_times() {
 }
 
 #[test]
-fn random_clusters_keep_their_invariants_over_the_real_transport() {
+#[ignore = "slow: .ci/run runs it"]
+fn random_clusters_keep_their_invariants_over_the_real_transport_in_ci() {
     // With so few choices, a run ends after its first fault phase and recovery phase.
     for choices in [&[0, 255][..], &[0, 255, 100]] {
         let (totals, result) = Swarm::from_choices(choices).on_wire().run(None);

@@ -132,7 +132,8 @@ fn assert_same_results(release: &[u8], revision: u32) {
 }
 
 #[test]
-fn a_member_applies_the_rest_of_its_log_and_equals_the_others() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_member_applies_the_rest_of_its_log_and_equals_the_others_in_ci() {
     for release in ALL {
         let cluster = unpack(release);
         assert_complete(

@@ -101,7 +101,8 @@ fn an_extra_node_that_has_left_returns_at_a_new_address_in_ci() {
 }
 
 #[test]
-fn a_former_site_stops_when_it_reaches_the_survivor() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_former_site_stops_when_it_reaches_the_survivor_in_ci() {
     for (site, fault) in [
         ("unreachable-site", "Unreachable"),
         ("returning-site", "Returning"),
@@ -153,7 +154,8 @@ fn listed_voters_heal_one_after_the_other_in_ci() {
 }
 
 #[test]
-fn rebuilt_hosts_wait_for_a_survivor_that_one_has_heard_and_report_a_second_cluster() {
+#[ignore = "slow: .ci/run runs it"]
+fn rebuilt_hosts_wait_for_a_survivor_that_one_has_heard_and_report_a_second_cluster_in_ci() {
     for rebuild in ["rebuild-listed-hosts one-first", "rebuild-listed-hosts"] {
         for settings in ["initial_members = 5", BY_ADDRESS] {
             holds(settings, &["shorten-lists on 31", rebuild], "Rebuild");

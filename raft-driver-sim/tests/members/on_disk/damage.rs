@@ -245,7 +245,8 @@ fn a_rejected_export_is_replaced_by_that_of_another_member() {
 }
 
 #[test]
-fn a_member_backs_off_and_serves_no_read_while_every_export_is_damaged() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_member_backs_off_and_serves_no_read_while_every_export_is_damaged_in_ci() {
     for need in NEEDS {
         let mut test = Test::led_by_a();
         test.damage_unnoticed(A);

@@ -267,7 +267,8 @@ fn forge(hosts: &mut Hosts, forger: &Forger, to: u64, rng: &mut impl Rng) {
 /// A member may still stop for another reason: a peer that contradicts a committed entry is
 /// evidence of lost writes.
 #[test]
-fn no_packet_breaks_a_precondition_whichever_member_leads_and_whichever_job_is_late() {
+#[ignore = "slow: .ci/run runs it"]
+fn no_packet_breaks_a_precondition_whichever_member_leads_and_whichever_job_is_late_in_ci() {
     let mut votes = 0;
     let mut truncations = 0;
     for seed in 0..60 {

@@ -61,7 +61,8 @@ fn changed(files: &Files, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> File
 }
 
 #[test]
-fn every_changed_byte_is_reported_and_refused_exactly_if_a_start_refuses_it() {
+#[ignore = "slow: .ci/run runs it"]
+fn every_changed_byte_is_reported_and_refused_exactly_if_a_start_refuses_it_in_ci() {
     let mut refused = 0;
     let mut survived = 0;
     for files in histories() {

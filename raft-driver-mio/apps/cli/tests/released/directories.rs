@@ -186,7 +186,8 @@ fn the_healed_clusters_of_all_releases_open_whole_in_ci() {
 }
 
 #[test]
-fn a_backup_is_restored_and_written_again_with_the_same_lines() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_backup_is_restored_and_written_again_with_the_same_lines_in_ci() {
     for release in ALL {
         let hosts = Hosts::new(1);
         let backup = hosts.dir.path().join("released.jsonl");
