@@ -180,8 +180,7 @@ fn compare_facts(bounds: Bounds) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn raised_terms_and_learned_commits_cause_no_violation_in_ci() {
+fn raised_terms_and_learned_commits_cause_no_violation() {
     compare_facts(Bounds::standard(2, 2));
     compare_facts(log(Bounds::plain(2, 2), 1));
     compare_facts(log(Bounds::plain(2, 3), 0));
