@@ -35,33 +35,32 @@ use world::World;
 
 #[test]
 fn every_order_of_events_with_two_faults_is_handled() {
-    search(2);
+    search(false, 2);
+    search(true, 2);
 }
 
 #[test]
 fn every_order_of_events_with_three_faults_is_handled() {
-    search(3);
+    search(false, 3);
 }
 
-/// These tests outlast all others of their binary, so each combination of options gets a thread.
-fn search(faults: usize) {
-    std::thread::scope(|scope| {
-        for (once, grace) in [(false, 0), (true, 0), (false, 2), (true, 2)] {
-            scope.spawn(move || search_with(once, grace, faults));
-        }
-    });
+#[test]
+fn with_once_every_order_of_events_with_three_faults_is_handled() {
+    search(true, 3);
 }
 
-fn search_with(once: bool, grace: u64, faults: usize) {
-    let mut graph = Graph::default();
-    graph.explore(World::new(once, grace), faults);
-    limits().for_each(|(bit, limit)| graph.check(bit, limit.situation, (limit.seconds)(grace)));
-    let states = graph.states.len();
-    let moves = graph.moves;
-    let options = format!("once: {once}, grace: {grace}");
-    println!("{options}, {states} states, {moves} moves");
-    let failures = Vec::from_iter(graph.failures.into_values());
-    assert!(failures.is_empty(), "{options}\n{}", failures.join("\n"));
+fn search(once: bool, faults: usize) {
+    for grace in [0, 2] {
+        let mut graph = Graph::default();
+        graph.explore(World::new(once, grace), faults);
+        limits().for_each(|(bit, limit)| graph.check(bit, limit.situation, (limit.seconds)(grace)));
+        let states = graph.states.len();
+        let moves = graph.moves;
+        let options = format!("once: {once}, grace: {grace}");
+        println!("{options}, {states} states, {moves} moves");
+        let failures = Vec::from_iter(graph.failures.into_values());
+        assert!(failures.is_empty(), "{options}\n{}", failures.join("\n"));
+    }
 }
 
 /// All limits, each with its bit in [`State::limits`].
