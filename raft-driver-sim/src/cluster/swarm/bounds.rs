@@ -3,17 +3,21 @@
 use super::plan::{ENTRY_OVERHEAD, MAX_PENDING_COMMANDS, Plan, QUEUED_REQUESTS, State};
 
 impl Plan {
+    fn largest_request(&self) -> u64 {
+        MAX_PENDING_COMMANDS as u64 * (self.value() + ENTRY_OVERHEAD) + self.large_write()
+    }
+
     /// The bytes in a member's queues. Each may exceed its limit by one request.
     fn queues(&self) -> u64 {
         let limits = self.limits();
-        let request =
-            MAX_PENDING_COMMANDS as u64 * (self.value() + ENTRY_OVERHEAD) + self.large_write();
-        (4 * limits.backlog + 2 * limits.uncommitted) as u64 + QUEUED_REQUESTS * request
+        let excess = QUEUED_REQUESTS * self.largest_request();
+        (4 * limits.backlog + 2 * limits.uncommitted) as u64 + excess
     }
 
-    /// The bound on a member's memory, if no snapshot is larger than this.
-    pub(super) fn memory(&self, snapshot: u64) -> u64 {
-        2 * self.limits().log_after(snapshot) + self.queues()
+    /// The bound on a member's memory, if no snapshot is larger than this. A leader's full queue
+    /// still has a place for a request of each member.
+    pub(super) fn memory(&self, snapshot: u64, members: u64) -> u64 {
+        2 * self.limits().log_after(snapshot) + self.queues() + members * self.largest_request()
     }
 
     /// The most that a leader keeps on disk for a follower: two and a half intervals between
