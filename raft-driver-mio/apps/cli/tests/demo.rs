@@ -90,8 +90,7 @@ fn a_demo_that_is_killed_leaves_no_process_behind() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn the_demo_exits_when_its_output_is_closed_in_ci() {
+fn the_demo_exits_when_its_output_is_closed() {
     let directory = directory();
     let (mut child, lines) = long_run(directory.path());
     drop(lines);
