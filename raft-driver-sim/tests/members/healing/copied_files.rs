@@ -192,6 +192,44 @@ fn a_copy_that_has_heard_a_leader_but_has_not_caught_up_waits_for_the_next_one()
 }
 
 #[test]
+fn a_heartbeat_from_before_its_start_does_not_show_that_a_copy_has_caught_up() {
+    let mut hosts = bootstrapped(5, Start::Auto);
+    pass(&mut hosts, 12);
+    let copy = copy_of(&hosts, C);
+    for node in [B, D, E] {
+        hosts.set_cut(node, C, true);
+        hosts.set_cut(C, node, true);
+    }
+    // This also delays a handshake of the leader, without which its heartbeats would be dropped.
+    hosts.set_link_delay(C, 16 * T);
+    pass(&mut hosts, 4);
+    hosts.crash(D, Crash::PowerCut);
+    hosts.crash(E, Crash::PowerCut);
+    hosts.heal(C);
+    hosts.disconnect(A, C);
+    assert_eq!(write(&mut hosts, A), 2);
+    pass(&mut hosts, 8);
+
+    // The heartbeats are still on their way, and by their commit index the copy lacks nothing.
+    hosts.crash(A, Crash::PowerCut);
+    hosts.crash(B, Crash::PowerCut);
+    write_back(&mut hosts, C, &copy);
+    hosts.copy_files(C);
+    for node in [C, D, E] {
+        hosts.start(node);
+    }
+    until(&mut hosts, 10, |cluster| {
+        cluster.view(C).unwrap().leader == Some(A)
+    });
+    pass(&mut hosts, 20);
+    assert!(waits(&hosts, C) && hosts.leader().is_none());
+
+    hosts.start(A);
+    hosts.start(B);
+    assert_eq!(write(&mut hosts, A), 3);
+}
+
+#[test]
 fn a_cluster_whose_directories_were_all_copied_starts_by_itself() {
     for voters in [1, 2, 3, 5] {
         let mut hosts = bootstrapped(voters, Start::Auto);

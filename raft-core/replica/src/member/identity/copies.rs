@@ -9,7 +9,8 @@
 //!
 //! - it has a handshake from every other voter, none of which has [seen a later
 //!   disk](super::rollback);
-//! - it has caught up with a leader, and so has every committed entry; or
+//! - it has caught up with a leader: it has applied a read index that it has asked for itself, and
+//!   so has every entry that was committed when it started; or
 //! - the operator declares that the copy is current.
 //!
 //! The disk record stores the wait and its end, so a restart changes neither.

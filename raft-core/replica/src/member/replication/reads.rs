@@ -22,16 +22,27 @@ use crate::member::wire::frames::ControlMessage;
 /// than the retry interval.
 const MAX_ASKED: usize = 64;
 
+/// Who waits for a read index. The index of one reader also serves all that precede it in this
+/// order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Reader {
+    /// It needs an index that was requested at any time after its process began.
+    Member,
+    Client(Token),
+}
+
 pub(crate) struct Reads {
     /// The latest read without an index.
-    latest: Option<Token>,
-    /// A leader's read for a local client.
-    own: Option<(Read, Token)>,
+    latest: Option<Reader>,
+    /// The first read index that this process has received.
+    first_index: Option<LogIndex>,
+    /// A leader's own read.
+    own: Option<(Read, Reader)>,
     /// A leader's reads for its followers, with the ids of their requests.
     for_peers: NodeMap<(Read, u64)>,
     /// A follower's requests without a response, each with its commit index at that time. Reads
     /// that begin meanwhile share the next one.
-    asked: VecDeque<(u64, Token, LogIndex)>,
+    asked: VecDeque<(u64, Reader, LogIndex)>,
     request: u64,
     /// The age of the latest request, in ticks.
     age: u32,
@@ -43,6 +54,7 @@ impl Reads {
     pub(crate) fn new(request: u64) -> Reads {
         Reads {
             latest: None,
+            first_index: None,
             own: None,
             for_peers: NodeMap::default(),
             asked: VecDeque::new(),
@@ -57,7 +69,7 @@ impl Reads {
                 && self
                     .asked
                     .back()
-                    .is_none_or(|(_, token, _)| Some(*token) <= self.latest),
+                    .is_none_or(|(_, reader, _)| Some(*reader) <= self.latest),
             "a read index is requested only for reads that have begun",
         )?;
         ensure(
@@ -67,11 +79,23 @@ impl Reads {
     }
 
     pub(crate) fn latest(&self) -> Option<Token> {
-        self.latest
+        match self.latest? {
+            Reader::Member => None,
+            Reader::Client(token) => Some(token),
+        }
     }
 
     pub(crate) fn add(&mut self, token: Token) {
-        self.latest = self.latest.max(Some(token));
+        self.latest = self.latest.max(Some(Reader::Client(token)));
+    }
+
+    /// An index beyond which nothing was committed when this process began. If none is known yet,
+    /// this asks for one. A heartbeat cannot tell, because it may have been sent before that.
+    pub(crate) fn index_since_start(&mut self) -> Option<LogIndex> {
+        if self.first_index.is_none() {
+            self.latest.get_or_insert(Reader::Member);
+        }
+        self.first_index
     }
 
     /// Begins a follower's read at this leader.
@@ -102,17 +126,17 @@ impl Reads {
                 // After an error the follower asks the next leader.
                 waits => waits.is_ok(),
             });
-        while let Some((read, token)) = self.own.take().or_else(|| {
+        while let Some((read, reader)) = self.own.take().or_else(|| {
             self.latest
-                .and_then(|token| Some((cx.node.read(cx.now)?, token)))
+                .and_then(|reader| Some((cx.node.read(cx.now)?, reader)))
         }) {
             match cx.node.read_index(&read) {
-                Ok(Some(index)) => self.release(cx, token, index),
-                Ok(None) => return self.own = Some((read, token)),
+                Ok(Some(index)) => self.release(cx, reader, index),
+                Ok(None) => return self.own = Some((read, reader)),
                 Err(_) => {}
             }
         }
-        if let Some(token) = self.latest
+        if let Some(reader) = self.latest
             && let Some(leader) = cx.state().leader().filter(|leader| *leader != cx.id)
             && (self.asked.is_empty() || self.age > 1)
         {
@@ -122,7 +146,7 @@ impl Reads {
                 self.asked.pop_front();
             }
             self.asked
-                .push_back((self.request, token, cx.state().commit()));
+                .push_back((self.request, reader, cx.state().commit()));
             links.send_control(
                 cx,
                 leader,
@@ -136,17 +160,20 @@ impl Reads {
     /// A real leader knows all that was committed before the request. An old copy of an only voter
     /// does not, but can elect itself.
     pub(crate) fn responded(&mut self, cx: &mut Context, request: u64, index: LogIndex) {
-        if let Some(&(_, token, commit)) = self.asked.iter().find(|read| read.0 == request)
+        if let Some(&(_, reader, commit)) = self.asked.iter().find(|read| read.0 == request)
             && commit <= index
         {
-            self.release(cx, token, index);
+            self.release(cx, reader, index);
         }
     }
 
-    fn release(&mut self, cx: &mut Context, token: Token, index: LogIndex) {
-        self.latest.take_if(|latest| *latest <= token);
-        self.asked.retain(|(_, waiting, _)| *waiting > token);
-        cx.notify(Notice::Read(token, index));
+    fn release(&mut self, cx: &mut Context, reader: Reader, index: LogIndex) {
+        self.first_index.get_or_insert(index);
+        self.latest.take_if(|latest| *latest <= reader);
+        self.asked.retain(|(_, waiting, _)| *waiting > reader);
+        if let Reader::Client(token) = reader {
+            cx.notify(Notice::Read(token, index));
+        }
     }
 
     pub(crate) fn tick(&mut self) {

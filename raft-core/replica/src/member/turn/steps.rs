@@ -8,7 +8,6 @@ use super::{Member, Phase, WithLog, transfers};
 use crate::member::io::Notice;
 use crate::member::leadership::candidacy::{keep_from_standing_in, wait_for_database};
 use crate::member::leadership::first_term;
-use crate::member::leadership::slow::Fitness;
 
 impl Member {
     pub(super) fn poll_core(&mut self) -> bool {
@@ -77,7 +76,7 @@ impl Member {
         let Some(log) = self.log.as_deref_mut() else {
             return false;
         };
-        let is_caught_up = || log.components.is_caught_up(&self.cx);
+        let is_caught_up = || log.components.has_applied_all_before_start();
         log.admission.check_copy(&self.cx, is_caught_up);
         if log.admission.is_waiting_copy() {
             keep_from_standing_in(&mut self.cx);

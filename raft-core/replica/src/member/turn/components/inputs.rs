@@ -108,6 +108,13 @@ impl Components {
         }
     }
 
+    /// Whether this member has applied every entry that was committed when its process began. It
+    /// asks the leader which those are.
+    pub(crate) fn has_applied_all_before_start(&mut self) -> bool {
+        let index = self.reads.index_since_start();
+        index.is_some_and(|index| index <= self.applied())
+    }
+
     /// Accepts a request that a follower has forwarded. If this member is not the leader, the
     /// client retries with the right one.
     pub(crate) fn receive_request(&mut self, cx: &Context, from: NodeId, request: Submission) {
