@@ -103,20 +103,10 @@ fn each_mistake_is_found_within_the_default_seeds_in_ci() {
 #[ignore = "slow: .ci/full runs it"]
 fn each_mistake_is_found_by_several_seeds() {
     const SEVERAL: usize = 5;
-    let count = |(mistake, expected): (Mistake, &str)| {
-        let found: Vec<String> = explanations(mistake).collect();
-        let usual = found
-            .iter()
-            .filter(|explanation| explanation.contains(expected))
-            .count();
-        println!(
-            "{mistake:?}: {} seeds fail, {usual} of them with {expected:?}",
-            found.len()
-        );
-        found.len()
-    };
-    let counts = MISTAKES.map(count);
-    assert!(counts.iter().all(|count| *count >= SEVERAL), "{counts:?}");
+    for (mistake, _) in MISTAKES {
+        let failures = explanations(mistake).take(SEVERAL).count();
+        assert_eq!(failures, SEVERAL, "{mistake:?}");
+    }
 }
 
 /// `SEEDS=17..18` selects other seeds.
