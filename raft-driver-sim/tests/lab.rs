@@ -9,7 +9,8 @@ use raft_driver_sim::campaign::lab::{Comparison, Lab, Network, Outcome, Part, Su
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=200;
 
 #[test]
-fn every_seed_passes_on_the_reliable_network_with_few_split_votes() {
+#[ignore = "slow: .ci/run runs it"]
+fn every_seed_passes_on_the_reliable_network_with_few_split_votes_in_ci() {
     for test in Part::A.tests() {
         let summary = Summary::run(&Lab::default(), test, SEEDS);
         assert!(summary.passed(), "{:?}", summary.failures);
@@ -25,7 +26,8 @@ fn every_seed_passes_on_the_reliable_network_with_few_split_votes() {
 }
 
 #[test]
-fn every_seed_passes_on_the_unreliable_network() {
+#[ignore = "slow: .ci/run runs it"]
+fn every_seed_passes_on_the_unreliable_network_in_ci() {
     let lab = Lab {
         network: Network::Unreliable,
         ..Lab::default()
@@ -62,7 +64,8 @@ fn the_key_value_service_passes_lab_4() {
 }
 
 #[test]
-fn a_run_takes_less_than_half_of_the_documents_bytes() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_run_takes_less_than_half_of_the_documents_bytes_in_ci() {
     for (test, document) in Part::A
         .tests()
         .into_iter()

@@ -8,17 +8,27 @@ use raft_driver_sim::campaign::swarm::Swarm;
 /// About 13 simulated hours.
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=200;
 
-#[test]
-fn clusters_keep_the_invariants_and_recover_from_all_faults() {
+/// Two tests share the seeds, because one alone would still run when all others have ended.
+fn run_seeds(seeds: Vec<u64>) {
     let mut leaderships = 0;
-    for seed in SEEDS {
+    for &seed in &seeds {
         match Swarm::new(seed).run() {
             Ok(passed) => leaderships += passed.stats.leaderships,
             Err(failure) => panic!("{failure}"),
         }
     }
     // The faults have effects: leaders are replaced.
-    assert!(leaderships > 5 * SEEDS.count() as u64, "{leaderships}");
+    assert!(leaderships > 5 * seeds.len() as u64, "{leaderships}");
+}
+
+#[test]
+fn clusters_keep_the_invariants_and_recover_from_all_faults_with_odd_seeds() {
+    run_seeds(SEEDS.step_by(2).collect());
+}
+
+#[test]
+fn clusters_keep_the_invariants_and_recover_from_all_faults_with_even_seeds() {
+    run_seeds(SEEDS.skip(1).step_by(2).collect());
 }
 
 #[test]

@@ -22,7 +22,8 @@ fn check(mistake: Option<Mistake>, seeds: Range<u64>) -> Result<Totals, CheckFai
 }
 
 #[test]
-fn a_correct_driver_passes_and_a_seed_repeats_its_run() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_correct_driver_passes_and_a_seed_repeats_its_run_in_ci() {
     let totals = check(None, 0..1).unwrap();
     let Totals {
         crashes,
@@ -119,7 +120,8 @@ fn a_database_beside_its_records_passes_the_default_seeds_in_ci() {
 }
 
 #[test]
-fn states_travel_as_files_and_the_report_names_what_a_driver_does_not_offer() {
+#[ignore = "slow: .ci/run runs it"]
+fn states_travel_as_files_and_the_report_names_what_a_driver_does_not_offer_in_ci() {
     let totals = check_driver::<files::Files>(0..2).unwrap();
     assert!(totals.exports > 0, "{totals:?}");
     assert_eq!(totals.not_offered()[..2], ["AppendLarge", "AddLearner"]);

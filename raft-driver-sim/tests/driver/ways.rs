@@ -29,7 +29,8 @@ fn printed_steps(failure: &CheckFailure) -> &str {
 }
 
 #[test]
-fn a_correct_driver_passes_any_bytes() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_correct_driver_passes_any_bytes_in_ci() {
     PLANTED.set(None);
     fuzz_driver::<Faulty>(&[]).unwrap();
     fuzz(100).unwrap();
@@ -87,7 +88,8 @@ fn one_departure_finds_each_missing_or_early_sync_in_ci() {
 }
 
 #[test]
-fn each_way_shrinks_a_failure_to_steps_that_can_be_replayed_and_drawn() {
+#[ignore = "slow: .ci/run runs it"]
+fn each_way_shrinks_a_failure_to_steps_that_can_be_replayed_and_drawn_in_ci() {
     PLANTED.set(Some(Mistake::SyncedWithoutSync));
     let failures = [
         check_driver::<Faulty>(0..1).unwrap_err(),

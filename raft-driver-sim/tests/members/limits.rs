@@ -504,7 +504,8 @@ fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_ne
 }
 
 #[test]
-fn no_crash_keeps_an_outdated_follower_from_catching_up() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn no_crash_keeps_an_outdated_follower_from_catching_up_in_ci() -> Result {
     for seed in 0..9 {
         let (mut cluster, leader, small) = with_outdated_follower()?;
         cluster.call(leader, &Write::put(0, 0), WITHIN)??;

@@ -17,7 +17,8 @@ fn prepared(cluster: &Nodes, node: NodeId, work: Work) -> Option<PreparedTransfe
 }
 
 #[test]
-fn one_killed_leader_after_another_is_replaced_long_before_its_lease_would_end() {
+#[ignore = "slow: .ci/run runs it"]
+fn one_killed_leader_after_another_is_replaced_long_before_its_lease_would_end_in_ci() {
     for wire in [false, true] {
         let mut setup = Setup::default();
         setup.wire = wire;

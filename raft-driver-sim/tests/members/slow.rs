@@ -359,7 +359,8 @@ fn stutter(cluster: &mut Nodes, nodes: &[NodeId], stall: Duration, period: Durat
 }
 
 #[test]
-fn a_leader_whose_disk_stalls_for_most_of_each_second_is_replaced() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_whose_disk_stalls_for_most_of_each_second_is_replaced_in_ci() {
     let mut cluster = settled(&Setup::default(), 1);
     // The successor has the same fault later, once it has been healthy for long enough to give way
     // at once.
@@ -435,7 +436,8 @@ fn with_take_back(preferred: NodeId) -> Nodes {
 }
 
 #[test]
-fn no_leader_returns_the_leadership_to_a_disk_that_stutters() {
+#[ignore = "slow: .ci/run runs it"]
+fn no_leader_returns_the_leadership_to_a_disk_that_stutters_in_ci() {
     let preferred = VOTERS[0];
     let stall = SECOND * 8 / 10;
     let mut cluster = with_take_back(preferred);
@@ -455,7 +457,8 @@ fn no_leader_returns_the_leadership_to_a_disk_that_stutters() {
 }
 
 #[test]
-fn a_slow_leader_transfers_to_the_next_preferred_voter_at_once() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_slow_leader_transfers_to_the_next_preferred_voter_at_once_in_ci() {
     let [first, second, third] = VOTERS;
     for list in [[first, second, third], [first, third, second]] {
         let mut cluster = bootstrap_with(|settings| settings.take_back = list.to_vec());
@@ -562,7 +565,8 @@ fn a_stuck_leader_that_is_cut_off_from_a_voter_is_replaced() {
 
 /// The other follower still gets its handshakes, but could not make it apply commands either.
 #[test]
-fn a_voter_that_receives_nothing_moves_the_leadership_only_once_it_hears_a_follower() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_voter_that_receives_nothing_moves_the_leadership_only_once_it_hears_a_follower_in_ci() {
     for wire in [false, true] {
         let mut setup = Setup::default();
         setup.wire = wire;

@@ -163,7 +163,8 @@ fn an_embedded_node_keeps_its_settings_but_gets_the_commands() {
 }
 
 #[test]
-fn each_name_becomes_an_option_or_a_command_that_exists() {
+#[ignore = "slow: .ci/run runs it"]
+fn each_name_becomes_an_option_or_a_command_that_exists_in_ci() {
     for (name, replacement) in wording::names() {
         assert_eq!(wording::for_operator(name), replacement);
         let command = replacement.strip_prefix("raft ").unwrap_or("node");

@@ -17,7 +17,8 @@ fn the_bootstrap_waits_until_all_have_synced_its_record() {
 }
 
 #[test]
-fn a_wipe_or_a_power_cut_at_any_moment_of_a_bootstrap_blocks_nothing() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_wipe_or_a_power_cut_at_any_moment_of_a_bootstrap_blocks_nothing_in_ci() {
     for turns in (0..90).step_by(3) {
         let mut hosts = started(3, Start::Auto);
         let end = hosts.now() + T;

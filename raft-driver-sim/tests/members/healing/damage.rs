@@ -43,7 +43,8 @@ fn damage_on_every_host_causes_no_bootstrap_and_changes_no_file() {
 }
 
 #[test]
-fn damaged_files_are_kept_whole_through_a_power_cut_at_any_call() {
+#[ignore = "slow: .ci/run runs it"]
+fn damaged_files_are_kept_whole_through_a_power_cut_at_any_call_in_ci() {
     for calls in 0..32 {
         let mut hosts = bootstrapped(3, Start::Auto);
         corrupt(&mut hosts, C, "log/0000000001");

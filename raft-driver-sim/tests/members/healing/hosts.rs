@@ -178,7 +178,8 @@ fn a_rehearsal_is_reported_and_neither_stops_a_member_nor_takes_a_wiped_one() {
 }
 
 #[test]
-fn the_recovery_of_a_removed_node_stops_no_member() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_recovery_of_a_removed_node_stops_no_member_in_ci() {
     let steps = [
         "remove-member 3",
         "expect change at 0",

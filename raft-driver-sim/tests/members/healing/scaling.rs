@@ -189,7 +189,8 @@ fn a_node_that_was_cut_off_returns_in_the_same_process() {
 }
 
 #[test]
-fn a_node_that_an_operator_has_removed_stays_out_until_it_is_added_again() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_node_that_an_operator_has_removed_stays_out_until_it_is_added_again_in_ci() {
     for has_left in [false, true] {
         let mut hosts = five();
         if has_left {

@@ -63,7 +63,8 @@ fn an_old_copy_that_has_elected_itself_stops_nobody() {
 }
 
 #[test]
-fn nor_does_it_after_its_node_was_replaced_or_removed() {
+#[ignore = "slow: .ci/run runs it"]
+fn nor_does_it_after_its_node_was_replaced_or_removed_in_ci() {
     let replaced = ["node 0 wipe", "expect responses"];
     let removed = ["remove-member 0", "expect change at 1"];
     for (settings, change) in [(HEALS, replaced), ("", removed)] {
@@ -77,7 +78,8 @@ fn nor_does_it_after_its_node_was_replaced_or_removed() {
 }
 
 #[test]
-fn no_directory_of_a_declared_rehearsal_stops_a_member() {
+#[ignore = "slow: .ci/run runs it"]
+fn no_directory_of_a_declared_rehearsal_stops_a_member_in_ci() {
     let steps = [
         "recover-copy of 2 as-rehearsal",
         "node 2 attach-directory 2",
@@ -92,7 +94,8 @@ fn no_directory_of_a_declared_rehearsal_stops_a_member() {
 }
 
 #[test]
-fn nor_does_one_that_has_joined_an_undeclared_rehearsal() {
+#[ignore = "slow: .ci/run runs it"]
+fn nor_does_one_that_has_joined_an_undeclared_rehearsal_in_ci() {
     let steps = ["recover-copy of 2 undeclared", "node 1 attach-directory 1"];
     survives(HEALS, &steps);
     #[cfg(feature = "wire")]

@@ -223,7 +223,8 @@ fn a_damaged_member_is_asked_last_for_an_export() {
 }
 
 #[test]
-fn a_rejected_export_is_replaced_by_that_of_another_member() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_rejected_export_is_replaced_by_that_of_another_member_in_ci() {
     for need in NEEDS {
         for changes_leader in [false, true] {
             let mut test = Test::led_by_a();

@@ -106,7 +106,8 @@ fn leaders_that_all_cannot_export_transfer_leadership_ever_more_rarely_in_ci() {
 }
 
 #[test]
-fn the_leadership_reaches_the_only_voter_that_can_export() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_leadership_reaches_the_only_voter_that_can_export_in_ci() {
     for (voters, able) in each_follower() {
         let places: Vec<_> = (0..voters).map(|_| Place::default()).collect();
         let own = places.clone();

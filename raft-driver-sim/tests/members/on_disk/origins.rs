@@ -45,7 +45,8 @@ impl Test {
 }
 
 #[test]
-fn a_node_that_has_lost_only_its_directory_heals_each_time() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_node_that_has_lost_only_its_directory_heals_each_time_in_ci() {
     for saves_cluster_id in [true, false] {
         let mut test = Test::with_rows(3);
         for rows in 3..5 {
@@ -160,7 +161,8 @@ fn a_database_that_may_hold_data_is_kept() {
 }
 
 #[test]
-fn no_cluster_starts_until_all_nodes_have_the_database_of_one() {
+#[ignore = "slow: .ci/run runs it"]
+fn no_cluster_starts_until_all_nodes_have_the_database_of_one_in_ci() {
     for odd in VOTERS {
         let places = initial_places();
         places[odd.0 as usize].replace(precious());

@@ -100,7 +100,8 @@ fn survives_each_loss<S: Storage<Command = u8, Answer = usize> + 'static>(wrap: 
 }
 
 #[test]
-fn a_replica_survives_the_loss_of_its_database_or_its_directory() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_replica_survives_the_loss_of_its_database_or_its_directory_in_ci() {
     survives_each_loss(OnDisk::new);
     survives_each_loss(Saving);
 }

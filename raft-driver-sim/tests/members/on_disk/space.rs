@@ -36,7 +36,8 @@ fn expect_admission_only_with_space(mut test: Test, limit: impl Fn(&Test, NodeId
 
 /// The last hint is that of a database that compresses its files.
 #[test]
-fn an_intact_disk_is_not_removed_for_one_that_cannot_import_the_database() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_intact_disk_is_not_removed_for_one_that_cannot_import_the_database_in_ci() {
     for hint in [Some(SIZE), None, Some(SIZE * 2 / 3)] {
         expect_admission_only_with_space(with_hint(hint), |test, node, bytes| {
             test.hosts.disk(node).set_capacity(bytes)
@@ -267,7 +268,8 @@ fn a_follower_that_restarts_without_a_free_byte_still_compacts_its_log_in_ci() {
 }
 
 #[test]
-fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database_in_ci() {
     let log = |dir: &SimDir| dir.files("log/").iter().map(|file| file.1).sum::<u64>();
     for loses_database in [false, true] {
         let (mut test, follower) = with_follower_without_a_byte(true, false);

@@ -66,7 +66,8 @@ impl Storage for Program {
 }
 
 #[test]
-fn members_that_have_switched_and_members_that_have_not_heal_each_other() {
+#[ignore = "slow: .ci/run runs it"]
+fn members_that_have_switched_and_members_that_have_not_heal_each_other_in_ci() {
     let places = initial_places();
     let switched = Cell::new(0);
     let open = |node: NodeId| match (places[node.0 as usize].open(), node.0 < switched.get()) {

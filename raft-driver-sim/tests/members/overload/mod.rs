@@ -338,7 +338,8 @@ fn newest_first_does_no_harm_on_a_saturated_link_in_ci() {
 }
 
 #[test]
-fn newest_first_does_not_throttle_an_idle_cluster_after_a_slow_command() {
+#[ignore = "slow: .ci/run runs it"]
+fn newest_first_does_not_throttle_an_idle_cluster_after_a_slow_command_in_ci() {
     let row = (Trigger::SlowCommand, Place::Follower, SPREAD, Calls::Slow);
     assert_eq!(harm(row, NEWEST_FIRST, UNPROTECTED), None);
 }
@@ -408,7 +409,8 @@ fn a_sudden_burst_on_all_members_is_served_from_its_first_seconds() {
 /// A member that took this queue for a slow network would keep its window open, and most results
 /// would come too late.
 #[test]
-fn the_queue_of_other_members_commands_does_not_count_as_a_round_trip() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_queue_of_other_members_commands_does_not_count_as_a_round_trip_in_ci() {
     assert_capacity_is_used(2, 2, Place::AllMembers, EQUAL);
 }
 

@@ -131,7 +131,8 @@ fn a_proc_of_another_pid_namespace_is_refused() {
 }
 
 #[test]
-fn a_leader_in_backoff_transfers_leadership_as_soon_as_another_member_can_lead() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_in_backoff_transfers_leadership_as_soon_as_another_member_can_lead_in_ci() {
     let hosts = Hosts::new(2);
     let good = hosts.start_program(
         1,
@@ -245,7 +246,8 @@ fn the_child_cannot_notify_systemd_in_the_name_of_the_node() {
 }
 
 #[test]
-fn the_child_can_use_a_store_with_a_password_from_any_directory() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_child_can_use_a_store_with_a_password_from_any_directory_in_ci() {
     let hosts = Hosts::new(1);
     fs::write(hosts.path("pass$word"), "secret").expect("a file");
     fs::write(hosts.path("config"), "kv-password-file = 'pass$$word'").expect("a file");

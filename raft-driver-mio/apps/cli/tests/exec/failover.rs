@@ -213,7 +213,8 @@ fn the_keeper_of_a_node_that_has_failed_sends_the_transfer() {
 }
 
 #[test]
-fn a_node_without_a_sender_warns_and_runs() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_node_without_a_sender_warns_and_runs_in_ci() {
     if !has_strace() {
         return skip("strace");
     }

@@ -50,7 +50,8 @@ fn runs_only_out_of_reach(has_hooks: bool, expected: &str) {
 }
 
 #[test]
-fn a_rehearsal_runs_its_program_only_out_of_reach_of_its_former_cluster() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_rehearsal_runs_its_program_only_out_of_reach_of_its_former_cluster_in_ci() {
     runs_only_out_of_reach(false, "program");
 }
 

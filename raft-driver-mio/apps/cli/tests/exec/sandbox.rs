@@ -6,7 +6,8 @@ use crate::common::hosts::{Hosts, Node};
 use crate::common::skip::skip;
 
 #[test]
-fn the_error_names_a_rejected_system_call_and_its_purpose() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_error_names_a_rejected_system_call_and_its_purpose_in_ci() {
     let strace = || {
         let mut command = Command::new("strace");
         // With -D, the member is the direct child, and so is killed at the end of the test.

@@ -212,7 +212,8 @@ fn another_list_of_peers_at_a_restart_changes_no_members() {
 }
 
 #[test]
-fn a_forgotten_peer_is_named_with_its_remedy() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_forgotten_peer_is_named_with_its_remedy_in_ci() {
     let hosts = Hosts::new(3);
     let mut node = hosts.start(1, &["--init"]);
     let _other = start(
