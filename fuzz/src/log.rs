@@ -237,12 +237,6 @@ fn written(steps: &[Step], bits: u8, place: u16) {
     *byte ^= bits;
     match open(damaged) {
         Ok((_, log, None)) => assert_eq!(log, both.log, "damage changed the log"),
-        // An installation removes the files of the earlier entries, so cutting it cannot bring
-        // them back. Its snapshot is durable, and replaces them.
-        Ok((_, log, Some(_))) if matches!(steps.last(), Some(Step::Install(_))) => {
-            let is_emptied = log.base() == before.base() && log.entries().next().is_none();
-            assert!(log == before || is_emptied, "damage changed the log");
-        }
         Ok((_, log, Some(_))) => assert!(log == before || log == both.log, "damage cut too much"),
         Err(OpenError::Damaged(_)) => {}
         Err(error) => panic!("{error:?}"),

@@ -267,6 +267,11 @@ impl<F: Files> DiskLog<F> {
     /// Any error from the files.
     pub fn install(&mut self, position: LogPosition, members: &Membership) -> io::Result<()> {
         self.record_installation(position, members)?;
+        if self.segments.unneeded(position.index).is_some() {
+            // Once a file is gone, the record must not be cut off as a torn write. Unlike
+            // `Self::mark`, this frame never makes the record's own segment look unneeded.
+            self.write_frame(&mut Frame::mark())?;
+        }
         self.remove_segments(position.index, usize::MAX).map(drop)
     }
 
@@ -360,29 +365,24 @@ impl<F: Files> DiskLog<F> {
         })
     }
 
-    /// Writes a [`mark`](Self::mark) that records the last index. If an earlier frame is later
-    /// found damaged, recovery can then tell whether a snapshot covers it.
-    pub(crate) fn seal(&mut self) -> io::Result<()> {
-        let mut batch = Batch::default();
-        batch.begin(self.last);
-        self.write(&mut batch)
-    }
-
     /// The number of the last segment and the offset at which its frames end. This pair only
     /// increases, even when entries are overwritten.
     pub(crate) fn end(&self) -> (u64, u64) {
         (self.segments.last(), self.end.length)
     }
 
-    /// Writes an empty frame. Recovery truncates a corrupt last frame as a torn write, so this
-    /// makes corruption of the last entries detectable. Call it after a second without writes, and
-    /// on shutdown.
+    /// Writes a frame that records only the last index. Recovery truncates a corrupt last frame as
+    /// a torn write, so this makes corruption of the last entries detectable. The index also shows
+    /// which entries a lost or damaged segment held. Call it after a second without writes, and on
+    /// shutdown.
     ///
     /// # Errors
     ///
     /// Any error from the files.
     pub fn mark(&mut self) -> io::Result<()> {
-        self.write_frame(&mut Frame::mark()).map(drop)
+        let mut batch = Batch::default();
+        batch.begin(self.last);
+        self.write(&mut batch)
     }
 
     /// The total length of all segments.

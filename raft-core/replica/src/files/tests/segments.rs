@@ -267,7 +267,7 @@ fn five_frames() -> (Memory, Vec<(u64, u64)>) {
         disk.write(&mut batch(&mut log, after, 2, 2, 1)).unwrap();
         ends.push(disk.end());
     }
-    disk.seal().unwrap();
+    disk.mark().unwrap();
     (memory, ends)
 }
 
@@ -328,7 +328,7 @@ fn a_lost_segment_is_noticed_although_the_next_one_has_a_base_and_no_entries() {
     disk.write(&mut batch(&mut log, 0, 1, 9, 1)).unwrap();
     disk.end_segment(None).unwrap();
     disk.delete(at(1, 5), &members()).unwrap();
-    disk.seal().unwrap();
+    disk.mark().unwrap();
     memory.dir().remove(&name(1)).unwrap();
     assert_eq!(last_with(&memory, at(1, 5)), None);
 }

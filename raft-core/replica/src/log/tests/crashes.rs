@@ -1,6 +1,6 @@
 //! Crashes and full disks at every file operation, including in the middle of a write.
 
-use super::{Both, all_steps, open, write};
+use super::{Both, Step, all_steps, open, write};
 
 /// The longest frame of these tests.
 const LONGEST: u64 = 260;
@@ -17,9 +17,11 @@ fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
             let mut both = Both::new();
             both.disk.files_mut().crash = Some((crash, left));
             let mut before = both.log.clone();
+            let mut interrupted = None;
             for step in &steps {
                 before = both.log.clone();
                 if both.take(step).is_err() {
+                    interrupted = Some(step);
                     crashed = true;
                     break;
                 }
@@ -29,7 +31,9 @@ fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
                 log == before || log == both.log,
                 "change {crash}, {left} bytes left"
             );
-            assert!(cut.is_none() || log == before);
+            // A mark follows the record of an installation, and may be torn too.
+            let is_installing = matches!(interrupted, Some(Step::Install(_)));
+            assert!(cut.is_none() || log == before || is_installing);
             cuts += u32::from(cut.is_some());
             // The log accepts further writes, and nothing that was truncated reappears.
             let mut again = Both { disk, log };

@@ -12,8 +12,12 @@ use super::{Both, OpenError, Step, all_steps, open, write};
 fn only_damage_to_the_last_write_looks_like_a_torn_one() {
     let steps = all_steps();
     for count in 1..=steps.len() {
-        let before = Both::after(&steps[..count - 1]);
         let both = Both::after(&steps[..count]);
+        let after_cut = match steps[count - 1] {
+            // It removes files, so its last frame is a mark.
+            Step::Install(_) => both.log.clone(),
+            _ => Both::after(&steps[..count - 1]).log,
+        };
         let files = both.disk.files();
         let last = files.memory.files.keys().copied().max();
         for (number, file) in &files.memory.files {
@@ -29,7 +33,7 @@ fn only_damage_to_the_last_write_looks_like_a_torn_one() {
                     // The last frame of a segment may be missing, if the next one is there.
                     Ok((_, log, None)) => assert!(log == both.log && last != Some(*number)),
                     Ok((_, log, Some(cut))) => {
-                        assert!(log == before.log && last == Some(*number));
+                        assert!(log == after_cut && last == Some(*number));
                         assert!(bit / 8 >= cut.offset as usize);
                         assert_eq!(cut.offset + cut.bytes, file.len() as u64);
                     }
@@ -66,8 +70,8 @@ fn damage_before_a_mark_is_noticed() {
     assert!((length - FRAME..length).all(|place| damaged(place).is_ok_and(|log| log == both.log)));
 }
 
-/// The length of an empty frame.
-const FRAME: usize = 25;
+/// The length of a mark.
+const FRAME: usize = 33;
 
 /// The system may write the sectors of a frame in any order. A sector that is missing holds zeros,
 /// or what an earlier file left there.
@@ -150,6 +154,36 @@ fn a_missing_file_is_noticed() {
     damaged.memory.files.extend([(1, second), (2, first)]);
     assert_matches!(open(&damaged), Err(OpenError::Damaged(_)));
     assert_matches!(open(&Faulty::default()), Err(OpenError::Absent));
+}
+
+/// The second file alone has a base and no entries, as it would after a compaction of all entries.
+#[test]
+fn a_missing_file_is_noticed_after_a_compaction_of_some_of_its_entries() {
+    let both = Both::after(&[write(0, 1, &["a"; 9]), Step::Delete(5), Step::Mark]);
+    let mut damaged = both.disk.files().clone();
+    assert_eq!(damaged.memory.files.len(), 2);
+    damaged.memory.files.remove(&1);
+    assert_matches!(open(&damaged), Err(OpenError::Damaged(_)));
+}
+
+/// If the record of the installation were cut off, the log would end at the earlier compaction.
+#[test]
+fn damage_does_not_undo_an_installation_that_has_removed_a_file() {
+    let both = Both::after(&[write(0, 1, &["a"; 9]), Step::Delete(5), Step::Install(4)]);
+    let files = both.disk.files();
+    assert!(!files.memory.files.contains_key(&1));
+    let (_, log, _) = open(files).expect("a whole log");
+    assert_eq!(log, both.log);
+    for (number, file) in &files.memory.files {
+        for place in 0..file.len() {
+            let mut damaged = files.clone();
+            damaged.file(*number)[place] ^= 1;
+            match open(&damaged) {
+                Ok((_, log, _)) => assert_eq!(log, both.log, "byte {place} of file {number}"),
+                Err(error) => assert_matches!(error, OpenError::Damaged(_)),
+            }
+        }
+    }
 }
 
 /// If a data directory is copied to another node, two nodes would acknowledge entries on the

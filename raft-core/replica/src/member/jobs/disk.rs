@@ -48,7 +48,7 @@ pub struct Disk {
 pub(crate) fn mark(log: &mut DiskLog<SegmentFiles>, commit: LogPosition) -> io::Result<()> {
     let end = log.end();
     log.files_mut().record_end(end, commit)?;
-    log.seal()
+    log.mark()
 }
 
 /// Returns what is left for the next job.
