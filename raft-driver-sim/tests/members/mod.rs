@@ -132,6 +132,7 @@ scripts! {
     #[ignore = "slow: .ci/run runs it"]
     an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one_in_ci: "export-for-a-full-disk" reaches ExportDeleted,
     a_preferred_voter_whose_disk_stutters_stays_a_follower: "preferred-disk-stutters" reaches SlowDiskTransfers,
+    a_leader_gives_way_although_some_stalls_hit_its_compactions: "stutter-beside-compactions" reaches SlowDiskTransfers,
     a_comparison_during_a_replay_skips_no_entry: "comparison-during-replay" reaches ComparisonSplitsReplay,
     a_rejected_export_of_the_initial_state_is_replaced: "rejected-initial-export" reaches ExportRejected,
     the_only_sender_is_asked_again_after_a_rejected_export: "rejected-export-on-small-disks" reaches ExportRejected,

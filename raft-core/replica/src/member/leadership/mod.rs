@@ -409,9 +409,15 @@ impl LeadershipState {
     }
 
     /// Returns a reason to transfer leadership if this leader's syncs have been slow for long
-    /// enough.
-    pub(crate) fn log_synced(&mut self, cx: &Context, took: Duration) -> Option<Reason> {
-        self.is_settled(cx).then(|| self.slow.synced(cx, took))?
+    /// enough. The entries have also waited for `busy`, which says nothing about the disk.
+    pub(crate) fn log_synced(
+        &mut self,
+        cx: &Context,
+        took: Duration,
+        busy: Duration,
+    ) -> Option<Reason> {
+        self.is_settled(cx)
+            .then(|| self.slow.synced(cx, took, busy))?
     }
 
     pub(crate) fn is_shutting_down(&self) -> bool {

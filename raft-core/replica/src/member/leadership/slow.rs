@@ -104,9 +104,11 @@ impl Streak {
 
     /// A fast sync stands for all the time since the previous sync, or rare hiccups would add up on
     /// a leader that is mostly idle. But it outweighs no more than one slow sync, because a long
-    /// pause says nothing about the disk.
-    fn after_fast_sync(mut self, now: Duration) -> Option<Streak> {
-        let weight = (FAST_WEIGHT * now.saturating_sub(self.latest)).min(self.mean_slow_sync());
+    /// pause says nothing about the disk. Neither does the time for which its entries waited while
+    /// the disk was `busy` with a long job, because a stall may have hit that job.
+    fn after_fast_sync(mut self, now: Duration, busy: Duration) -> Option<Streak> {
+        let fast_time = now.saturating_sub(self.latest).saturating_sub(busy);
+        let weight = (FAST_WEIGHT * fast_time).min(self.mean_slow_sync());
         self.latest = now;
         self.surplus = self.surplus.saturating_sub(weight);
         (!self.surplus.is_zero()).then_some(self)
@@ -175,12 +177,17 @@ impl SlowLeader {
 
     /// The leader has synced entries. Only a slow sync can give a reason, so that an old hiccup
     /// never does.
-    pub(super) fn synced(&mut self, cx: &Context, took: Duration) -> Option<Reason> {
+    pub(super) fn synced(
+        &mut self,
+        cx: &Context,
+        took: Duration,
+        busy: Duration,
+    ) -> Option<Reason> {
         self.is_latest_sync_slow = took > times::SLOW_SYNC_MARGIN && is_slow_sync(cx, took);
         if !self.is_latest_sync_slow {
             self.streak = self
                 .streak
-                .and_then(|streak| streak.after_fast_sync(cx.now));
+                .and_then(|streak| streak.after_fast_sync(cx.now, busy));
             return None;
         }
         let gap = times::SAMPLE_TIMEOUTS * cx.election_timeout();

@@ -74,8 +74,16 @@ pub(crate) struct Log {
     probe: Probe,
     is_probing: bool,
     syncs: Timings,
-    /// How long the entries of the next sync have waited for housekeeping.
-    held_up: Duration,
+    held_up: HeldUp,
+}
+
+/// How long the entries of a sync have waited for other jobs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct HeldUp {
+    /// These jobs take a healthy disk no time.
+    pub(crate) by_housekeeping: Duration,
+    /// These, such as a compaction, may take long on any disk.
+    pub(crate) by_long_jobs: Duration,
 }
 
 /// What the member waits for from the running task.
@@ -119,7 +127,7 @@ impl Log {
             probe: Probe::UNTRIED,
             is_probing: false,
             syncs: Timings::default(),
-            held_up: Duration::ZERO,
+            held_up: HeldUp::default(),
         }
     }
 
@@ -188,9 +196,8 @@ impl Log {
         self.syncs
     }
 
-    /// How long the entries of the sync that has just ended have waited for jobs that take a
-    /// healthy disk no time.
-    pub(crate) fn take_held_up(&mut self) -> Duration {
+    /// The waits before the sync that has just ended.
+    pub(crate) fn take_held_up(&mut self) -> HeldUp {
         std::mem::take(&mut self.held_up)
     }
 
@@ -460,8 +467,13 @@ impl Log {
             }
             return false;
         }
-        if probed.is_none() && matches!(result.task, LogTask::RecordEnd { .. } | LogTask::Measure) {
-            self.held_up += cx.sync_wait().min(cx.since(began));
+        let wait = || cx.sync_wait().min(cx.since(began));
+        match result.task {
+            LogTask::Write(_) => {}
+            LogTask::RecordEnd { .. } | LogTask::Measure if probed.is_none() => {
+                self.held_up.by_housekeeping += wait();
+            }
+            _ => self.held_up.by_long_jobs += wait(),
         }
         if let Some(removal) = result.remaining {
             self.continue_removal(cx, removal, cx.since(began));

@@ -255,8 +255,9 @@ impl Components {
                         cx.adapt_timeouts();
                     }
                     // A stall may hit the job before the sync, and delays the entries all the same.
-                    let delay = took + self.log.take_held_up();
-                    if let Some(reason) = leadership.log_synced(cx, delay) {
+                    let held_up = self.log.take_held_up();
+                    let delay = took + held_up.by_housekeeping;
+                    if let Some(reason) = leadership.log_synced(cx, delay, held_up.by_long_jobs) {
                         transfers::consider(cx, leadership, Some(self), reason);
                     }
                 }
