@@ -185,9 +185,12 @@ fn golden_segments() {
     let released = [read("segments/1"), read("segments/2")];
     let written = &log.files().files;
     assert_eq!(text(&written[&1]), text(&released[0]));
-    // The released file ends with a mark that lacks the last index, so only its header is compared.
+    assert_eq!(written.len(), released.len());
+    // The released file ends with a mark that lacks the last index.
     let header = released[1].len() - EMPTY_FRAME_LEN;
     assert_eq!(text(&written[&2][..header]), text(&released[1][..header]));
+    let mark = &written[&2][header + EMPTY_FRAME_LEN - 1..];
+    assert_eq!(mark, [1, 12, 0, 0, 0, 0, 0, 0, 0]);
     let log = open(&released);
     assert_eq!((log.base(), log.last()), (at(8), at(12)));
     let found = log

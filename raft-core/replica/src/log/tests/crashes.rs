@@ -4,6 +4,8 @@ use super::{Both, Step, all_steps, open, write};
 
 /// The longest frame of these tests.
 const LONGEST: u64 = 260;
+/// The length of the mark after an installation.
+const EMPTY_FRAME: u64 = 25;
 
 /// Crashes at every file operation, with every possible prefix of it surviving. If the operations
 /// were in the wrong order, the log would be unreadable or would lose acknowledged entries.
@@ -33,7 +35,8 @@ fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
             );
             // A mark follows the record of an installation, and may be torn too.
             let is_installing = matches!(interrupted, Some(Step::Install(_)));
-            assert!(cut.is_none() || log == before || is_installing);
+            let is_mark_torn = is_installing && cut.is_some_and(|cut| cut.bytes <= EMPTY_FRAME);
+            assert!(cut.is_none() || log == before || is_mark_torn);
             cuts += u32::from(cut.is_some());
             // The log accepts further writes, and nothing that was truncated reappears.
             let mut again = Both { disk, log };
